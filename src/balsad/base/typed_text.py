@@ -1,26 +1,16 @@
 """Text entered by users: its encoding, lookalikes of spaces and quotation marks, and variables read from files.
 
-A byte order mark (U+FEFF) identifies UTF-8, UTF-16 or UTF-32. UTF-16 without one is recognized by the zero bytes of its
-ASCII letters. Anything else must be UTF-8, because a legacy code page cannot be identified from the bytes.
+Text is UTF-8, with or without a byte order mark.
 """
 
 from __future__ import annotations
 
-import codecs
 import os
 from collections.abc import MutableMapping
 from typing import Final
 
 from balsad.base.go.strings import SPACES
 
-# UTF-32 first: its little-endian mark begins as that of UTF-16.
-_MARKS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 _LOOKALIKES: Final = {
     "\xa0": "a no-break space (U+00A0)",
     "\u2007": "a figure space (U+2007)",
@@ -39,34 +29,23 @@ class NotTextError(ValueError):
     """The bytes cannot be decoded reliably; the message names the line and the remedy."""
 
 
-def encoding_of(data: bytes | bytearray) -> str:
-    """The encoding that the first bytes of a text show."""
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            return encoding
-    if data[1:2] == b"\0" != data[:1]:
-        return "utf-16-le"
-    return "utf-16-be" if data[:1] == b"\0" != data[1:2] and len(data) > 1 else "utf-8"
+def is_wide(data: bytes) -> bool:
+    """Whether a text begins as one in UTF-16 or UTF-32, which can also be valid UTF-8."""
+    return data.startswith((b"\xff\xfe", b"\xfe\xff")) or b"\0" in data[:2]
 
 
 def decode_typed(data: bytes) -> str:
     """The text, without its mark. Raises: NotTextError."""
-    encoding = encoding_of(data)
+    if is_wide(data):
+        raise NotTextError("line 1: not UTF-8: save the file as UTF-8")
     try:
-        return data.decode(encoding).removeprefix("\ufeff")
+        # Not "utf-8-sig": its errors count from behind the mark, and it is imported on first use.
+        return data.decode().removeprefix("\ufeff")
     except UnicodeDecodeError as problem:
         line = data.count(b"\n", 0, problem.start) + 1
-        name = encoding.upper().removesuffix("-LE").removesuffix("-BE")
         raise NotTextError(
-            f"line {line}: not {name} (byte 0x{data[problem.start]:02x}): save the file as UTF-8"
+            f"line {line}: not UTF-8 (byte 0x{data[problem.start]:02x}): save the file as UTF-8"
         ) from None
-
-
-def encode_like(text: str, original: bytes) -> bytes:
-    """The text in the encoding of `original`, with a byte order mark if that has one. Raises: UnicodeEncodeError."""
-    encoding = encoding_of(original)
-    mark = "\ufeff".encode(encoding)
-    return (mark if original.startswith(mark) else b"") + text.encode(encoding)
 
 
 def lookalikes(text: str) -> list[str]:

@@ -19,12 +19,7 @@ TEXT = 'mod("größe") > "0"\n\nput größe 東京\u00a0都\n\n\n'
 FORMS: dict[str, Callable[[str], bytes]] = {
     "as it is": str.encode,
     "UTF-8 with a mark": lambda text: text.encode("utf-8-sig"),
-    "UTF-16 with a mark": lambda text: text.encode("utf-16"),
-    "UTF-16, the other way round": lambda text: b"\xfe\xff" + text.encode("utf-16-be"),
-    "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
     "line ends of Windows": lambda text: text.replace("\n", "\r\n").encode(),
-    "UTF-16 of Windows": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
-    "line ends of old Macs": lambda text: text.replace("\n", "\r").encode(),
 }
 
 
@@ -37,6 +32,14 @@ def lines_of(data: bytes, monkeypatch: pytest.MonkeyPatch, console: Console) -> 
 @pytest.mark.parametrize("form", FORMS)
 def test_every_encoding_gives_the_same_lines(form: str, monkeypatch: pytest.MonkeyPatch) -> None:
     assert lines_of(FORMS[form](TEXT), monkeypatch, Console()) == TEXT.split("\n")[:-1]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_wide_encodings_are_refused(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(Failure) as refused:
+        lines_of(TEXT.encode(encoding), monkeypatch, Console())
+
+    assert "as UTF-8" in refused.value.text
 
 
 def test_an_unterminated_line_is_not_a_line(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -76,7 +79,6 @@ def typed() -> Iterator[Callable[[bytes], None]]:
         b"correct horse battery",
         b"  correct horse battery\r\n",
         "correct horse battery\n".encode("utf-8-sig"),
-        "correct horse battery\r\n".encode("utf-16"),
     ],
 )
 def test_a_password_is_the_whole_line(data: bytes, typed: Callable[[bytes], None]) -> None:
@@ -85,8 +87,9 @@ def test_a_password_is_the_whole_line(data: bytes, typed: Callable[[bytes], None
     assert read_phrase() == "correct horse battery"
 
 
-def test_a_password_in_a_legacy_code_page_is_refused(typed: Callable[[bytes], None]) -> None:
-    typed("größe\n".encode("cp1252"))
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-16-le"])
+def test_a_password_in_another_encoding_is_refused(typed: Callable[[bytes], None], encoding: str) -> None:
+    typed("größe\n".encode(encoding))
 
     with pytest.raises(Failure) as refused:
         read_phrase()

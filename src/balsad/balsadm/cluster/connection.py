@@ -15,9 +15,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.text_files import read_text
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.texts import UnnamedCluster
-from balsad.base.go.errors import reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.context import make_tls
 from balsad.ctl.flags import FlagSet
@@ -226,13 +226,7 @@ def connection_of_cluster(cluster: KnownCluster) -> Connection:
 
 
 def _read_password(path: str) -> str:
-    if not path:
-        return ""
-    try:
-        with open(path) as file:
-            return file.readline().rstrip("\n")
-    except OSError as error:
-        raise Problem("unreadable", code=USAGE, path=path, reason=reason(error)) from error
+    return read_text(path).partition("\n")[0] if path else ""
 
 
 def _of_environment(environ: Mapping[str, str]) -> Connection | None:

@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.files import PUBLIC_FILE, replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.base.small_files import parse_json, read_small_file
 from balsad.client.messages import Member, MemberListResponse
 
 _FORMAT: Final = 1
@@ -200,8 +201,7 @@ def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tup
 def _read(path: str) -> dict[str, Any] | None:
     """The records by cluster; None for a file that another user wrote, or a later release."""
     try:
-        with open(path, "rb") as file:
-            whole = json.load(file)
+        whole = parse_json(read_small_file(path))
     except FileNotFoundError:
         return {}
     except (OSError, ValueError):

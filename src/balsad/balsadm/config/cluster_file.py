@@ -16,6 +16,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -27,7 +28,8 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, u
 from balsad.balsadm.base.redaction import MASK, redact_all
 from balsad.balsadm.config.keys import CLUSTER, FILE, Key, Kind, Named
 from balsad.base.go.errors import reason
-from balsad.base.typed_text import NotTextError, decode_typed, encode_like, lookalikes
+from balsad.base.small_files import NESTING_MAX, SETTINGS_BYTES_MAX, NestingError, parse_nested, read_small_file
+from balsad.base.typed_text import NotTextError, decode_typed, lookalikes
 
 SYSTEM_FILE: Final = "/etc/balsad/clusters.toml"
 _PYTHON_TYPES: Final = {Kind.INTEGER: int, Kind.BOOLEAN: bool, Kind.STRINGS: list, Kind.TABLE: dict}
@@ -126,16 +128,18 @@ def _parse(text: str, path: str) -> dict[str, Any]:
     import tomllib
 
     try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+        # tomllib needs quadratic time and memory for the parts of a dotted key.
+        if text.count(".") > NESTING_MAX and re.search(rf"\.(?:[^.,=#\n]+\.){{{NESTING_MAX}}}", text):
+            raise NestingError
+        return parse_nested(tomllib.loads, text)
+    except ValueError as error:
         causes = "; ".join([str(error), *lookalikes(text)[:1]])
         raise Problem("cluster-file", code=USAGE, path=path, reason=causes) from error
 
 
 def _read_bytes(path: str, ignored: tuple[type[OSError], ...] = (FileNotFoundError,)) -> bytes:
     try:
-        with open(path, "rb") as file:
-            return file.read()
+        return read_small_file(path, SETTINGS_BYTES_MAX)
     except ignored:
         return b""
     except OSError as error:
@@ -304,8 +308,7 @@ def _edit(path: str) -> Iterator[dict[str, Any]]:
     """The data of the file. Changes to it are verified and written at the end of the block. Raises Problem."""
     from balsad.balsadm.config import toml_edit
 
-    content = _read_bytes(path)
-    text = _decode(content, path)
+    text = _decode(_read_bytes(path), path)
     old, new = _parse(text, path), _parse(text, path)
     _validate(old, FILE, path, ())
     yield new
@@ -316,7 +319,7 @@ def _edit(path: str) -> Iterator[dict[str, Any]]:
     if is_read_only(path):
         raise Problem("cluster-file-read-only", code=REFUSED, path=path, changes=changes)
     try:
-        content = encode_like(toml_edit.rewrite(text, new), content)
+        content = toml_edit.rewrite(text, new).encode()
     except (toml_edit.EditError, UnicodeEncodeError) as error:
         raise Problem("cluster-file-edit", code=REFUSED, path=path, reason=str(error), changes=changes) from error
     _write_bytes(path, content)

@@ -10,6 +10,7 @@ from pathlib import Path
 from balsad.balsadm.base.files import persist, remove_file, replace_file
 from balsad.balsadm.base.problem import REFUSED, os_errors_as
 from balsad.balsadm.config.cluster_file import write_file
+from balsad.base.small_files import read_small_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +23,7 @@ class FileChange:
     @property
     def is_needed(self) -> bool:
         try:
-            return Path(self.path).read_bytes() != (None if self.text is None else self.text.encode())
+            return read_small_file(self.path) != (None if self.text is None else self.text.encode())
         except OSError:
             return self.text is not None
 

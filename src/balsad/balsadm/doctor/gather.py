@@ -21,6 +21,7 @@ from balsad.balsadm.survey.readings.cluster import (
     Unread,
 )
 from balsad.base.load import PROBE_KEY
+from balsad.base.small_files import read_small_file
 from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
 
 if TYPE_CHECKING:
@@ -129,8 +130,7 @@ def with_ca_file(facts: Facts, path: str) -> Facts:
     from balsad.balsadm.operations.certs import pem
 
     try:
-        with open(path, errors="replace") as file:
-            cas = pem.parse(file.read())
+        cas = pem.parse(read_small_file(path).decode(errors="replace"))
     except (OSError, ValueError) as error:
         return with_unread(facts, "certificates", routes.file_name(path), str(error))
     issuers = {certificate.issuer for certificate in facts.certificates}

@@ -23,6 +23,7 @@ from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, MemberFacts
 from balsad.balsadm.texts import Texts
+from balsad.base.small_files import read_small_file
 from balsad.base.tls.names import is_for_host
 
 S = TypeVar("S")
@@ -102,8 +103,7 @@ def _presented_certificate(about: str, endpoint: str, tls: SSLContext) -> Certif
 
 def stored_certificate(path: str) -> CertificateFacts:
     """The certificate in a file. Raises OSError, ValueError."""
-    with open(path, "rb") as file:
-        return _parse_certificate(path, file.read())
+    return _parse_certificate(path, read_small_file(path))
 
 
 def _parse_certificate(about: str, data: bytes, host: str = "") -> CertificateFacts:

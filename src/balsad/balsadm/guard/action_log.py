@@ -20,6 +20,7 @@ from balsad.balsadm.guard import state
 from balsad.balsadm.guard.journal import Entry, Event, LogState, Result, apply_entry
 from balsad.balsadm.guard.state import ActionState
 from balsad.balsadm.invocation.context import Context
+from balsad.base.small_files import parse_json
 
 DIRECTORY: Final = "guard/"
 FORMAT: Final = 1
@@ -99,7 +100,7 @@ class ActionLog:
     def _get(self, number: int) -> tuple[Entry, LogState]:
         name = self._name(number)
         try:
-            stored: dict[str, Any] = json.loads(self._target.get(name) or b"")
+            stored: dict[str, Any] = parse_json(self._target.get(name) or b"")
             if stored["format"] != FORMAT:
                 raise ValueError(f"format {stored['format']}")
             return of_plain(Entry, stored["entry"]), of_plain(LogState, stored["after"])

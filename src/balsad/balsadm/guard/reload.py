@@ -19,6 +19,7 @@ from balsad.balsadm.cluster.member_records import notes_path
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.guard.settings import GuardSettings, load_settings
 from balsad.balsadm.invocation.context import Context
+from balsad.base.small_files import read_small_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +111,6 @@ class ConfigWatcher:
 
 def _read(path: str) -> bytes | None:
     try:
-        return Path(path).read_bytes()
+        return read_small_file(path)
     except OSError:
         return None

@@ -23,6 +23,7 @@ from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.history import History
 from balsad.balsadm.guard.rules import Decision
 from balsad.base.go.errors import reason
+from balsad.base.small_files import parse_json, read_small_file
 
 T = TypeVar("T")
 FORMAT: Final = 1
@@ -82,8 +83,7 @@ def read(kind: type[T], path: str, report: Callable[[Problem], None] | None = No
     Damage is passed to `report`.
     """
     try:
-        with open(path, encoding="utf-8") as file:
-            return of_plain(kind, json.load(file))
+        return of_plain(kind, parse_json(read_small_file(path)))
     except FileNotFoundError:
         return kind()
     except ValueError:

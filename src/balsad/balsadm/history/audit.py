@@ -25,6 +25,7 @@ from typing import IO, Any, Final, cast
 from balsad.balsadm.base.problem import USAGE, InvalidTime, Problem
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history.state import is_prefix
+from balsad.base.small_files import FILE_BYTES_MAX, FileTooLargeError, parse_json
 from balsad.client.kv import prefix_end
 
 _ROTATED: Final = re.compile(r"-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d)\.\d{3}$")
@@ -191,7 +192,9 @@ def _read(path: Path, wanted: AuditFilter) -> Iterator[Entry]:
     needle = wanted.needle
     with _open(path) as file:
         try:
-            for line in file:
+            while line := file.readline(FILE_BYTES_MAX + 1):
+                if len(line) > FILE_BYTES_MAX:
+                    raise FileTooLargeError.of(path, FILE_BYTES_MAX, "a line")
                 if (
                     needle
                     and needle not in line
@@ -200,7 +203,7 @@ def _read(path: Path, wanted: AuditFilter) -> Iterator[Entry]:
                 ):
                     continue
                 try:
-                    entry = json.loads(line)
+                    entry = parse_json(line)
                 except ValueError:
                     continue
                 if isinstance(entry, dict) and "time" in entry and wanted.fits(entry):

@@ -19,6 +19,7 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.base.small_files import parse_json, read_small_file
 
 _FORMAT: Final = 1
 
@@ -34,8 +35,7 @@ def record_owner(host: MemberHost, user: str) -> None:
 def recorded_owner(host: MemberHost) -> str:
     """Empty without a record that can be read."""
     try:
-        with open(_path(host), "rb") as file:
-            record = json.load(file)
+        record = parse_json(read_small_file(_path(host)))
         return record["user"] if record["format"] == _FORMAT and re.fullmatch(r"\d+:\d+", record["user"]) else ""
     except (OSError, Problem, ValueError, KeyError, TypeError):
         return ""

@@ -6,7 +6,6 @@ import os
 import threading
 import time
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.changes import events
@@ -22,6 +21,7 @@ from balsad.balsadm.invocation.archiving import BACKUP_FLAGS, export_metrics, ma
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.presence import Presence
 from balsad.balsadm.invocation.subcommand import run_backup
+from balsad.base.small_files import read_small_file
 
 _POLL_S: Final = 0.5
 _LAST_RECORD_S: Final = 5.0
@@ -221,7 +221,7 @@ def _read_inputs(context: Context) -> list[bytes | None]:
     contents: list[bytes | None] = []
     for path in filter(None, paths):
         try:
-            contents.append(Path(path).read_bytes())
+            contents.append(read_small_file(path))
         except OSError:
             contents.append(None)
     return contents

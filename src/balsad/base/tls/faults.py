@@ -11,9 +11,11 @@ import re
 import ssl
 from typing import Final, NamedTuple, NoReturn
 
+from balsad.base.small_files import read_small_file
 from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.der import DerError
 from balsad.base.tls.files import TlsFileError, as_file, lower_security_level
+from balsad.base.typed_text import is_wide
 
 _BLOCK: Final = re.compile(rb"^-----BEGIN ([^\n]*?)-----\n(.*?)^-----END \1-----", re.DOTALL | re.MULTILINE)
 _CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
@@ -40,16 +42,14 @@ class Block(NamedTuple):
 
 
 def clean(data: bytes) -> bytes:
-    """The text without byte order marks, UTF-16, indentation and the like."""
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        data = data.decode("utf-16", "replace").encode()
+    """The text without byte order marks, indentation and the like."""
     lines = data.removeprefix(b"\xef\xbb\xbf").replace(b"\r", b"\n").split(b"\n")
     return b"\n".join([line.strip() for line in lines if line.strip()]) + b"\n"
 
 
 def load_repaired_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load certificate and key from files that OpenSSL cannot read directly. Raises: OSError, TlsFileError."""
-    cert, key = _read(cert_file), _read(key_file)
+    cert, key = read_small_file(cert_file), read_small_file(key_file)
     cleaned = clean(cert), clean(key)
     _check_certificates(cert_file, key_file, cleaned[0], cert)
     _check_key(key_file, cleaned[1], key)
@@ -78,7 +78,7 @@ def _load_even_if_weak(context: ssl.SSLContext, cert_path: str, key_path: str) -
 
 def weakness(cert_file: str, key_file: str) -> str:
     """Why OpenSSL would refuse a certificate that can be read; empty if it accepts it."""
-    data, key = clean(_read(cert_file)), clean(_read(key_file))
+    data, key = clean(read_small_file(cert_file)), clean(read_small_file(key_file))
     with as_file(data) as cert_path, as_file(key) as key_path:
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert_path, key_path, "")
@@ -89,7 +89,7 @@ def weakness(cert_file: str, key_file: str) -> str:
 
 def load_repaired_cas(context: ssl.SSLContext, path: str, error: Exception) -> None:
     """Trust the certificates of a file that OpenSSL cannot read directly. Raises: OSError, TlsFileError."""
-    raw = _read(path)
+    raw = read_small_file(path)
     data = clean(raw)
     pem_blocks = blocks(data)
     if not pem_blocks:
@@ -174,14 +174,11 @@ def _describe_non_pem(data: bytes) -> str:
         return " is empty"
     if data[:1] == b"0" and data[1:2] > b"\x7f":
         return " is in binary form (DER or PKCS#12): convert it to PEM with openssl"
+    if is_wide(data):
+        return " is not UTF-8: save the file as UTF-8"
     if b"-----BEGIN" in data:
         return ": its last block has no end"
     return ""
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def _words(error: Exception) -> str:

@@ -1,7 +1,7 @@
 """Loading of certificate and key files into an SSL context.
 
 Files are loaded by OpenSSL. Only if that fails `faults` is imported, which finds a form that can be read (without byte
-order mark, UTF-16 or indentation), or a sentence that describes the error.
+order mark or indentation), or a sentence that describes the error.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import ssl
 from collections.abc import Iterator
 from typing import Final, NoReturn
 
+from balsad.base.small_files import read_small_file
 from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.der import DerError
 
@@ -48,6 +49,7 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load certificate and key into a context. Raises: OSError with the file's name, TlsFileError."""
     if not cert_file or not key_file:
         raise TlsFileError(f"KeyFile and CertFile must both be present[key: {key_file}, cert: {cert_file}]")
+    _check_sizes(cert_file, key_file)
     try:
         # Without this function OpenSSL would ask for a pass phrase on the terminal, and block the process.
         context.load_cert_chain(cert_file, key_file, _refuse_pass_phrase)
@@ -59,12 +61,19 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 def load_cas(context: ssl.SSLContext, path: str) -> None:
     """Trust the certificates of a file. Raises: OSError with the file's name, TlsFileError."""
+    _check_sizes(path)
     try:
         context.load_verify_locations(path)
     except (OSError, ValueError) as error:
         from balsad.base.tls import faults
 
         faults.load_repaired_cas(context, path, error)
+
+
+def _check_sizes(*paths: str) -> None:
+    """Refuse a file that is too large, which OpenSSL would search to its end. Raises: OSError."""
+    for path in filter(os.path.isfile, paths):  # a pipe can be read only once
+        read_small_file(path)
 
 
 def system_trust_file() -> str:
@@ -96,8 +105,7 @@ def certificates_of(path: str) -> list[bytes]:
     if not os.path.isfile(path):  # a pipe can be read only once
         return []
     try:
-        with open(path, "rb") as file:
-            data = file.read()
+        data = read_small_file(path)
     except OSError:
         return []
     if _BEGIN not in data:

@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import yaml
+from yaml.reader import ReaderError
 
 from balsad.base.go.durations import SECOND
-from balsad.base.typed_text import NotTextError, decode_typed, lookalikes
+from balsad.base.typed_text import lookalikes
 from balsad.server.config.flag_kinds import (
     DEBUG,
     FALLBACK,
@@ -111,17 +112,14 @@ _VARIABLE: Final = re.compile(r"^(export )?ETCD_[A-Z0-9_]+=", re.MULTILINE)
 def read_config(data: bytes) -> ConfigFile:
     """The settings in a configuration file.
 
-    Raises: ConfigError; FileValueError for invalid URLs.
+    Raises: ConfigError; FileValueError for invalid URLs; NestingError.
     """
-    try:
-        text = decode_typed(data)
-    except NotTextError as problem:
-        raise ConfigError(f"error converting YAML to JSON: yaml: {problem}") from None
+    text = data.decode(errors="replace").removeprefix("\ufeff")
     hints = lookalikes(text)
     if _VARIABLE.search(text):
         hints.append("variables such as ETCD_NAME= belong in systemd's EnvironmentFile: --config-file takes YAML")
     try:
-        parsed = read_yaml(text)
+        parsed = read_yaml(data)
         file = ConfigFile(skipped=parsed.skipped)
         _read_top(parsed.value, file)
     except yaml.YAMLError as problem:
@@ -262,6 +260,8 @@ def _mismatch(actual: str, where: str) -> ConfigError:
 
 
 def _first_line(problem: yaml.YAMLError) -> str:
+    if isinstance(problem, ReaderError):
+        return f"{problem.reason} (at position {problem.position}): save the file as UTF-8"
     mark = getattr(problem, "problem_mark", None)
     reason = getattr(problem, "problem", None) or str(problem).partition("\n")[0]
     if "'\\t'" in str(reason):

@@ -12,6 +12,8 @@ from typing import Final
 
 import yaml
 
+from balsad.base.small_files import check_nesting, parse_nested
+
 _TAG: Final = "tag:yaml.org,2002:"
 _WORDS: Final = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), "null"),
@@ -34,9 +36,15 @@ class YamlFile:
     skipped: list[str] = field(default_factory=list)
 
 
-def read_yaml(text: str) -> YamlFile:
-    """The first document. Raises: yaml.YAMLError."""
-    loader = _Loader(text)
+def read_yaml(data: bytes) -> YamlFile:
+    """The first document; as in Go, in UTF-8 or in UTF-16 with a mark. Raises: yaml.YAMLError, NestingError."""
+    file = parse_nested(_load, data)
+    check_nesting(file.value)
+    return file
+
+
+def _load(data: bytes) -> YamlFile:
+    loader = _Loader(data)
     try:
         if not loader.check_node():
             return YamlFile(None)

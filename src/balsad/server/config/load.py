@@ -8,12 +8,12 @@ Source: etcd server/etcdmain/config.go, server/etcdmain/etcd.go.
 from __future__ import annotations
 
 import dataclasses
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, cast
 
 from balsad.base.go.flags import HelpRequested, ParsedLine, UsageError, parse_bool, split_line
+from balsad.base.small_files import SETTINGS_BYTES_MAX, NestingError, read_small_file
 from balsad.server.config.build_info import form_note
 from balsad.server.config.checks import UNSET_ADVERTISE_URLS, check
 from balsad.server.config.environment import read_environment
@@ -149,15 +149,17 @@ def _last(line: ParsedLine, name: str, default: str) -> str:
 
 def _from_file(path: str, loaded: Loaded) -> ServerConfig:
     try:
-        with open(path, "rb") as file:
-            data = file.read()
+        data = read_small_file(path, SETTINGS_BYTES_MAX)
     except OSError as problem:
-        reason = (os.strerror(problem.errno) if problem.errno else str(problem)).lower()
+        reason = (problem.strerror or str(problem)).lower()
         raise ConfigError(f"open {path}: {reason}") from None
     # Import YAML lazily: few members use a configuration file.
     from balsad.server.config.config_file import read_config
 
-    config_file = read_config(data)
+    try:
+        config_file = read_config(data)
+    except NestingError as problem:
+        raise ConfigError(f"{path}: {problem}") from None
     loaded.notes += [
         Note("warn", "part of the configuration file is ignored", {"path": path, "reason": sentence})
         for sentence in config_file.skipped

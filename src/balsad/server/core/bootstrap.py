@@ -11,9 +11,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
 
+from balsad.base.small_files import read_small_file
 from balsad.errors import TooManyLearnersError
 from balsad.server.auth.passwords import COST_DEFAULT, COST_MAX, COST_MIN
 from balsad.server.auth.providers import make_tokens
@@ -461,7 +461,7 @@ def open_auth(config: ServerConfig, backend: Backend) -> AuthStore:
         tokens = make_tokens(
             config.auth_token,
             simple_ttl_s=config.auth_token_ttl_s,
-            read_file=lambda path: Path(path).read_bytes(),
+            read_file=read_small_file,
         )
     except TokenOptionsError as error:
         log.warning("failed to create token provider", extra={"error": str(error)})

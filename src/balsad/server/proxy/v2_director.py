@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.go.errors import reason as reason_of
+from balsad.base.small_files import parse_json, read_small_file
 from balsad.server.config.server_config import StartError
 from balsad.server.config.urls import Url, parse_url
 from balsad.server.observe.logs import get_logger
@@ -46,8 +47,7 @@ class ClusterFile:
     def read(self) -> list[str] | None:
         """None while there is none. Raises: StartError."""
         try:
-            with open(self.path, "rb") as file:
-                parsed = json.loads(file.read())
+            parsed = parse_json(read_small_file(self.path))
             urls = parsed["PeerURLs"]
             if not isinstance(urls, list) or not all(isinstance(url, str) for url in urls):
                 raise ValueError("PeerURLs is not a list of URLs")

@@ -421,6 +421,15 @@ def test_a_foreign_manifest_is_skipped_with_a_note(target: DirectoryTarget) -> N
     assert (len(archive.notes), archive.damaged) == (1, ["20261218T160000Z"])
 
 
+def test_a_manifest_beyond_the_limits_counts_as_damaged(target: DirectoryTarget) -> None:
+    target.put_new("20261218T150000Z/manifest.json", b"[" * 5000)
+    target.put_new("20261218T160000Z/manifest.json", json.dumps({"format": 99}).encode() + b" " * (16 << 20))
+    archive = Archive(target)
+
+    assert archive.backups() == []
+    assert sorted(archive.damaged) == ["20261218T150000Z", "20261218T160000Z"]
+
+
 def test_clusters_that_share_a_target_are_isolated(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     names = {}
     for cluster, number in (("prod", "1"), ("stage", "2"), ("", "3")):

@@ -153,10 +153,9 @@ def test_an_error_names_the_file_and_the_key(tmp_path: Path, text: str, problem:
     assert {str(path), key} <= set(raised.value.facts.values())
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_saved_on_windows_is_read_and_edited(tmp_path: Path, encoding: str) -> None:
+def test_a_file_saved_on_windows_is_read_and_edited(tmp_path: Path) -> None:
     path = tmp_path / "clusters.toml"
-    path.write_bytes('[clusters.prod]\r\nendpoints = ["a:1"]\r\n'.encode(encoding))
+    path.write_bytes('[clusters.prod]\r\nendpoints = ["a:1"]\r\n'.encode("utf-8-sig"))
 
     cluster_file.note_backup(str(path), "prod", {"target": "/x", "keep": {"daily": 1}})
     cluster_file.set_default(str(path), "prod")

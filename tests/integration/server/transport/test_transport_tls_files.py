@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import ssl
 import subprocess
 import sys
@@ -68,7 +69,6 @@ def indented(data: bytes) -> bytes:
 FORMS: dict[str, Callable[[bytes], bytes]] = {
     "crlf": lambda data: data.replace(b"\n", b"\r\n"),
     "byte order mark": lambda data: b"\xef\xbb\xbf" + data,
-    "utf-16": lambda data: data.decode().encode("utf-16"),
     "text before": lambda data: b"subject=/CN=x\nissuer=Z\xfcrich\n\n" + data,
     "indented": indented,
     "no newline at the end": lambda data: data.rstrip(b"\n"),
@@ -83,6 +83,18 @@ def test_files_that_an_editor_has_saved_again(form: str, files: Files) -> None:
     ours, _theirs = shake_hands(files.serve(), files.dial())
 
     assert ours.getpeercert() is not None
+
+
+@pytest.mark.parametrize("name", ["cert", "key", "trust"])
+def test_a_file_in_utf_16_or_of_a_huge_size_is_refused(name: str, files: Files) -> None:
+    path = getattr(files, name)
+    path.write_bytes(path.read_text().encode("utf-16"))
+    with pytest.raises(OSError, match=f"{path} is not UTF-8: save the file as UTF-8"):
+        files.serve()
+
+    os.truncate(path, 1 << 30)
+    with pytest.raises(OSError, match=f"larger than the limit.*{path}"):
+        files.serve()
 
 
 @pytest.mark.parametrize(

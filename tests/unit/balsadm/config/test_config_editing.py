@@ -177,11 +177,29 @@ def test_a_value_that_cannot_be_stored_leaves_the_file_unchanged(path: Path) -> 
 
 
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
-def test_the_encoding_and_line_endings_are_preserved(path: Path, mark: str, encoding: str) -> None:
-    path.write_bytes((mark + PLAIN).replace("\n", "\r\n").encode(encoding))
+def test_the_line_endings_are_preserved(path: Path, mark: str) -> None:
+    path.write_bytes((mark + PLAIN).replace("\n", "\r\n").encode())
     config.update_cluster(str(path), "a", {"id": "1"})
-    assert path.read_bytes() == f'{mark}{PLAIN}id = "1"\n'.replace("\n", "\r\n").encode(encoding)
+    assert path.read_bytes() == f'{PLAIN}id = "1"\n'.replace("\n", "\r\n").encode()
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (PLAIN.encode("utf-16"), "save the file as UTF-8"),
+        (PLAIN.encode("utf-16-le"), "save the file as UTF-8"),
+        (b"#" * (2 << 20), "larger than the limit"),
+        (b"a = " + b"[" * 5000, "levels deep"),
+        (b"a." * 100_000 + b"a = 1", "levels deep"),
+    ],
+    ids=["UTF-16", "UTF-16 without a mark", "size", "arrays", "dotted key"],
+)
+def test_an_unreadable_file_is_refused_and_kept(path: Path, data: bytes, reason: str) -> None:
+    path.write_bytes(data)
+    with pytest.raises(Problem) as raised:
+        config.set_default(str(path), "a")
+    assert (raised.value.id, raised.value.facts["path"], path.read_bytes()) == ("cluster-file", str(path), data)
+    assert reason in raised.value.facts["reason"]
 
 
 def test_a_read_only_file_is_refused_with_the_change_to_make(path: Path) -> None:

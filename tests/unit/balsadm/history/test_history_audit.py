@@ -114,3 +114,15 @@ def test_bad_input_gives_an_error_message(args: tuple[str, ...], words: str) -> 
     answer = balsadm("audit", *args)
     assert answer.code in (1, 2)
     assert words in answer.error
+
+
+def test_a_deep_line_is_skipped_and_an_endless_one_is_refused(tmp_path):
+    path = tmp_path / "audit.log"
+    path.write_bytes(b'{"time":' + b"[" * 5000 + b'\n{"time":"2026-01-01T00:00:00Z"}\n')
+    assert search([str(path)], AuditFilter()) == [{"time": "2026-01-01T00:00:00Z"}]
+
+    with path.open("ab") as file:
+        file.truncate(1 << 30)
+    with pytest.raises(OSError, match="larger than the limit") as raised:
+        search([str(path)], AuditFilter())
+    assert raised.value.filename == str(path)

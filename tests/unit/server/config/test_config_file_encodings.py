@@ -26,8 +26,6 @@ FORMS: dict[str, Callable[[str], bytes]] = {
     "UTF-8 with a mark": lambda text: text.encode("utf-8-sig"),
     "UTF-16 with a mark": lambda text: text.encode("utf-16"),
     "UTF-16, the other way round": lambda text: b"\xfe\xff" + text.encode("utf-16-be"),
-    "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
-    "UTF-32": lambda text: text.encode("utf-32"),
     "line ends of Windows": lambda text: text.replace("\n", "\r\n").encode(),
     "line ends of old Macs": lambda text: text.replace("\n", "\r").encode(),
     "no last line end": lambda text: text.rstrip("\n").encode(),
@@ -69,13 +67,16 @@ def test_json_indented_with_tabs(tmp_path: Path) -> None:
     assert (config.name, config.log_outputs, config.snapshot_count) == ("a", ("stderr",), 7)
 
 
-@pytest.mark.parametrize(("encoding", "byte"), [("cp1252", "0xfc"), ("cp850", "0x81"), ("mac-roman", "0x9f")])
-def test_a_legacy_code_page_is_refused_with_its_line(tmp_path: Path, encoding: str, byte: str) -> None:
-    loaded = load_file(tmp_path, TEXT.encode(encoding))
+@pytest.mark.parametrize("encoding", ["cp1252", "mac-roman", "utf-16-le", "utf-32"])
+def test_an_encoding_that_etcd_refuses_is_refused_with_the_remedy(tmp_path: Path, encoding: str) -> None:
+    assert "save the file as UTF-8" in load_file(tmp_path, TEXT.encode(encoding)).problem
 
-    assert loaded.problem == (
-        f"error converting YAML to JSON: yaml: line 1: not UTF-8 (byte {byte}): save the file as UTF-8"
-    )
+
+@pytest.mark.parametrize(
+    "data", [b"#" * (2 << 20), b"a: " + b"[" * 5000, b"- " * 101 + b"a", b"a: &a {b: *a}", b"a: &a [*a]"], ids=len
+)
+def test_a_file_beyond_the_limits_is_refused_with_its_name(tmp_path: Path, data: bytes) -> None:
+    assert str(tmp_path / "etcd.yaml") in load_file(tmp_path, data).problem
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.targets import BACKUP_NAME, Item, Target
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.base.small_files import FILE_BYTES_MAX
 
 VERIFIED_PREFIX: Final = "proof-"
 FAILURE: Final = "failure-"
@@ -148,7 +149,8 @@ class Archive:
         return directories
 
     def _read(self, name: str, files: dict[str, int]) -> Backup | None:
-        data = self.metadata.get(f"{name}/{manifests.FILE_NAME}")
+        is_too_large = files.get(manifests.FILE_NAME, 0) > FILE_BYTES_MAX
+        data = b"" if is_too_large else self.metadata.get(f"{name}/{manifests.FILE_NAME}")  # either is damage
         if data is None:
             return None
         try:

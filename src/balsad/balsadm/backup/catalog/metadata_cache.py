@@ -18,6 +18,7 @@ from typing import Final
 
 from balsad.balsadm.backup.targets import Item, Target
 from balsad.balsadm.base.problem import Problem
+from balsad.base.small_files import FILE_BYTES_MAX, parse_json
 
 _FORMAT: Final = 1
 _NAME: Final = re.compile(r"cache/(\d{8})\.json\.gz", re.ASCII)
@@ -38,6 +39,7 @@ class MetadataCache:
         """By name and ETag."""
         self._saved: set[tuple[str, str]] = set()
         self._names: list[str] = []
+        self._too_large: set[str] = set()
 
     def refresh(self, items: Sequence[Item], *, is_partial: bool = False) -> None:
         """Take in a listing of the target, or its first part. Raises Problem."""
@@ -47,11 +49,14 @@ class MetadataCache:
             saved = _decode(self._target.get(names[-1]) or b"") if names else {}
             files, self._saved = saved | files, set(saved)
         self._names = names
+        self._too_large = {item.name for item in items if item.size > FILE_BYTES_MAX}
         self._listed = {item.name: item.etag for item in items if item.etag}
         self._files = {key: data for key, data in files.items() if is_partial or self._listed.get(key[0]) == key[1]}
 
     def get(self, name: str) -> bytes | None:
-        """A file as of the last listing. Raises Problem."""
+        """A file as of the last listing; empty, like a damaged one, if it exceeds the limit. Raises Problem."""
+        if name in self._too_large:
+            return b""
         etag = self._listed.get(name, "")
         data = self._files.get((name, etag))
         if data is None:
@@ -76,7 +81,7 @@ class MetadataCache:
 def _decode(data: bytes) -> dict[tuple[str, str], bytes]:
     """Nothing if the cache is damaged or has another format."""
     with suppress(OSError, EOFError, zlib.error, ValueError, KeyError, TypeError, AttributeError):
-        fields = json.loads(gzip.decompress(data))
+        fields = parse_json(gzip.decompress(data))
         if fields["format"] == _FORMAT:
             return {(name, etag): text.encode(_ENCODING) for name, (etag, text) in fields["files"].items()}
     return {}

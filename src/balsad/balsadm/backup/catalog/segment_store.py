@@ -34,6 +34,7 @@ from balsad.balsadm.backup.targets import Target, descending, first_page, list_a
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import USAGE, IdentityMissing, Problem
+from balsad.base.small_files import parse_json
 
 MARKS: Final = "marks/"
 _MARK_FORMAT: Final = 1
@@ -341,7 +342,7 @@ class ChangeStore:
         for item in self.target.list(self.prefix + _ELECTION):
             if _HEARTBEAT in item.name and item.size:
                 with suppress(ValueError, KeyError, TypeError):
-                    times.append(int(json.loads(self.target.get(item.name) or b"")["complete_ms"]))
+                    times.append(int(parse_json(self.target.get(item.name) or b"")["complete_ms"]))
         return max(times)
 
     def own_pulses(self) -> Pulses:
@@ -357,7 +358,7 @@ class ChangeStore:
     def _candidate(self, number: int) -> Candidate:
         if number not in self._candidates:
             try:
-                fields = json.loads(self.target.get(self._election_name(number)) or b"")
+                fields = parse_json(self.target.get(self._election_name(number)) or b"")
                 self._candidates[number] = of_plain(Candidate, fields)
             except ValueError:
                 return _UNKNOWN

@@ -9,7 +9,6 @@ timelines/ID/name-HEX                    an empty file: an archiver continued an
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections import defaultdict
@@ -45,6 +44,7 @@ from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Timeline, re
 from balsad.balsadm.backup.targets import Item, Target, put_exclusive
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
+from balsad.base.small_files import parse_json
 
 TIMELINES: Final = "timelines/"
 FORMAT: Final = 1
@@ -225,7 +225,7 @@ def _distrusted(archive: Archive, backups: Sequence[Backup]) -> dict[str, Gap]:
         if not verdicts or not backup.is_usable:
             return None
         with suppress(ValueError, KeyError, TypeError):
-            verdict = json.loads(archive.metadata.get(f"{backup.name}/{verdicts[-1]}") or b"")
+            verdict = parse_json(archive.metadata.get(f"{backup.name}/{verdicts[-1]}") or b"")
             if verdict["equal"] is False:
                 return backup.name, Gap(int(verdict["first"]), int(verdict["last"]))
         return None

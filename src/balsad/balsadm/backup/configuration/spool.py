@@ -25,6 +25,7 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.state_dir import STALE_S
 from balsad.base.go.errors import reason
+from balsad.base.small_files import parse_json, read_small_file
 
 _FILES: Final = ("run.json", "parts.jsonl", "snapshot.db")
 DRILL: Final = "drill-"
@@ -112,8 +113,7 @@ class Spool:
     def unfinished(self) -> dict[str, Any] | None:
         """The draft of an unfinished run, if its snapshot is complete."""
         try:
-            with open(self._run) as file:
-                facts: dict[str, Any] = json.load(file)
+            facts: dict[str, Any] = parse_json(read_small_file(self._run))
             return facts if os.path.getsize(self.snapshot) == facts["file"]["size"] else None
         except (OSError, ValueError, KeyError, TypeError):
             return None

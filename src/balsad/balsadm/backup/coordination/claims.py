@@ -31,6 +31,7 @@ from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.targets import Target, is_versioned, put_exclusive
 from balsad.balsadm.base.problem import Problem
+from balsad.base.small_files import parse_json
 
 TAKE_OVER_S: Final = 600
 RENEW_S: Final = 15.0
@@ -175,7 +176,7 @@ def _order(name: str) -> tuple[str, int]:
 def _holder(target: Target, name: str, now: datetime) -> OtherRunner | None:
     """The runner that holds a claim; None where it may be taken over."""
     try:
-        facts = json.loads(target.get(name) or b"")
+        facts = parse_json(target.get(name) or b"")
         backup, runner, at = facts["backup"], facts["runner"], manifests.parse_time(facts["at"])
         cluster = ClusterIdentity(facts.get("cluster", ""), addresses=tuple(facts.get("addresses", "").split()))
     except (ValueError, KeyError, TypeError, AttributeError):

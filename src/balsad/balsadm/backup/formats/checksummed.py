@@ -7,6 +7,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from balsad.base.small_files import parse_json
+
 _CHECKSUM: Final = "sha256"
 
 
@@ -21,7 +23,7 @@ def encode_checksummed(fields: Mapping[str, Any], format_number: int) -> bytes:
 
 def decode_checksummed(data: bytes, format_number: int) -> dict[str, Any]:
     """Raises ValueError if the file is damaged or has another format."""
-    fields = json.loads(data)
+    fields = parse_json(data)
     if not isinstance(fields, dict) or fields.pop(_CHECKSUM, "") != checksum_of(fields):
         raise ValueError("checksum mismatch")
     if fields.get("format") != format_number:

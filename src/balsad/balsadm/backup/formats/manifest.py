@@ -22,6 +22,7 @@ from balsad.balsadm.backup.formats.checksummed import checksum_of
 from balsad.balsadm.backup.formats.observations import AuthState, Observation
 from balsad.balsadm.backup.formats.timeline import Timeline
 from balsad.balsadm.base.plain import of_plain
+from balsad.base.small_files import parse_json
 
 FORMAT: Final = 1
 FILE_NAME: Final = "manifest.json"
@@ -140,7 +141,7 @@ class Manifest:
 def parse(name: str, data: bytes) -> Manifest:
     """Raises ForeignManifestError, AlteredManifestError."""
     try:
-        facts = json.loads(data)
+        facts = parse_json(data)
     except ValueError as error:
         raise AlteredManifestError(str(error)) from error
     if not isinstance(facts, dict):

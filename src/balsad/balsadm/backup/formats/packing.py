@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from balsad.balsadm.base.problem import USAGE, Problem, extra_package, os_errors_as
+from balsad.balsadm.base.problem import USAGE, Problem, extra_package
+from balsad.balsadm.base.text_files import read_text
 
 ZSTD: Final = "zstd"
 GZIP: Final = "gzip"
@@ -79,14 +80,13 @@ def make_packer(recipients: Sequence[str]) -> Packer:
 def read_identity(path: str) -> list[Any]:
     """The secret keys of a file as `age-keygen` writes it, or of an ssh key. Raises Problem."""
     pyrage = _age()
-    with os_errors_as("unreadable", code=USAGE, path=path), open(path, "rb") as file:
-        data = file.read()
+    text = read_text(path)
     try:
-        if b"PRIVATE KEY-----" in data:
-            return [pyrage.ssh.Identity.from_buffer(data)]
-        lines = [line.strip() for line in data.decode().splitlines()]
+        if "PRIVATE KEY-----" in text:
+            return [pyrage.ssh.Identity.from_buffer(text.encode())]
+        lines = [line.strip() for line in text.splitlines()]
         keys = [pyrage.x25519.Identity.from_str(line) for line in lines if line and not line.startswith("#")]
-    except (pyrage.IdentityError, UnicodeDecodeError, ValueError) as error:
+    except (pyrage.IdentityError, ValueError) as error:
         raise Problem("identity", code=USAGE, path=path, reason=str(error)) from error
     if not keys:
         raise Problem("identity", code=USAGE, path=path, reason="AGE-SECRET-KEY-1...?")

@@ -6,14 +6,14 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from pathlib import Path
 
 from balsad.balsadm.backup.catalog.archive import Backup
 from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_identity, read_identity
 from balsad.balsadm.backup.protection.stores import Flags, Table
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.base.files import PRIVATE_FILE
-from balsad.balsadm.base.problem import USAGE, KeyFileUnusable, Problem, os_errors_as
+from balsad.balsadm.base.problem import USAGE, KeyFileUnusable, Problem
+from balsad.balsadm.base.text_files import read_text
 from balsad.balsadm.config.file_changes import FileChange
 
 
@@ -60,8 +60,7 @@ def _create_key(policy: Table, path: str) -> FileChange:
     text, recipient = new_identity()
     for earlier in dict.fromkeys(filter(os.path.lexists, (path, policy.get("identity", path)))):
         if _public_keys(earlier):
-            with os_errors_as("unreadable", code=USAGE, path=earlier):
-                text += Path(earlier).read_text().rstrip("\n") + "\n"
+            text += read_text(earlier).rstrip("\n") + "\n"
         elif earlier == path:
             raise Problem("protect-key-in-the-way", code=USAGE, path=path)
     policy["recipients"], policy["identity"] = [recipient], path

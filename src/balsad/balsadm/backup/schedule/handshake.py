@@ -21,6 +21,7 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.base.small_files import parse_json, read_small_file
 
 T = TypeVar("T")
 
@@ -84,7 +85,7 @@ class Handshake:
 
     def _read(self, suffix: str, kind: type[T]) -> T | None:
         with suppress(OSError, ValueError, Problem):
-            return of_plain(kind, json.loads(self._path(suffix).read_bytes()))
+            return of_plain(kind, parse_json(read_small_file(self._path(suffix))))
         return None
 
     def _write(self, suffix: str, message: Request | Response) -> None:

@@ -20,8 +20,9 @@ from balsad.balsadm.backup.schedule.requirements import (
     credential_variables,
 )
 from balsad.balsadm.backup.targets import normalize_url
-from balsad.balsadm.backup.targets.objects import profile_text, read_text
+from balsad.balsadm.backup.targets.objects import profile_text
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.text_files import read_text
 from balsad.balsadm.config.cluster_file import toml_of, without_secrets
 from balsad.balsadm.config.target_kinds import (
     AWS_CREDENTIALS,

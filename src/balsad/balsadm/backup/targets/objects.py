@@ -15,13 +15,12 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from http.client import HTTPException
-from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
+from balsad.balsadm.base.text_files import read_text
 from balsad.balsadm.config.target_kinds import AWS_PROFILES, INSTANCE, kind_of
-from balsad.base.go.errors import reason
 
 T = TypeVar("T")
 Items = list[Item]
@@ -213,15 +212,6 @@ def azure_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, s
         variables = "AZURE_STORAGE_ACCOUNT_NAME,AZURE_STORAGE_ACCOUNT_KEY"
         raise Problem("no-credentials", code=USAGE, url=url, names=names, variables=variables)
     return options | {"account_key": key}
-
-
-def read_text(path: str) -> str:
-    """A file with credentials. Raises Problem."""
-    try:
-        return Path(path).read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        why = reason(error) if isinstance(error, OSError) else str(error)
-        raise Problem("unreadable", code=USAGE, path=path, reason=why) from error
 
 
 class ObjectTarget:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.formats.segment import FOLDER, Segment
 from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
 from balsad.balsadm.base.problem import BackupDamaged, PartMissing, PartUnreadable
+from balsad.base.small_files import parse_json
 
 _FORMAT: Final = 1
 """Of marks and policies."""
@@ -78,7 +78,7 @@ def _small_files(archive: Archive, history: ClusterHistory) -> Iterator[tuple[st
     for backup in history.backups:
         for file in backup.files:
             if file.endswith(".json") and file != FILE_NAME:
-                yield f"{backup.name}/{file}", json.loads
+                yield f"{backup.name}/{file}", parse_json
     marks = (f"{FOLDER}{stored.timeline.directory}/{MARKS}" for stored in history.timelines)
     prefixes = (policy_prefix(history.name), *marks)
     for item in archive.items:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
@@ -16,6 +15,7 @@ from balsad.balsadm.backup.verification.drill import Drill, DrillResult
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import TargetReadOnly, os_errors_as
 from balsad.balsadm.output.progress import stage
+from balsad.base.small_files import parse_json
 
 SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
 """Findings about the member that supplied a snapshot."""
@@ -77,7 +77,7 @@ def _recorded_failures(archive: Archive, backup: Backup) -> Failures:
     if backup.state != "failed" or not backup.verdicts:
         return []
     try:
-        record = json.loads(archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") or b"{}")
+        record = parse_json(archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") or b"{}")
         return [(failure["id"], failure["facts"]) for failure in record["failures"]]
     except (ValueError, KeyError, TypeError):
         return []
@@ -89,7 +89,7 @@ def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
     if not verifications:
         return None
     try:
-        record = json.loads(archive.target.get(f"{backup.name}/{verifications[0]}") or b"{}")
+        record = parse_json(archive.target.get(f"{backup.name}/{verifications[0]}") or b"{}")
         return LiveHash(backup.name, int(record["hash"]), int(record["compacted"]))
     except (ValueError, KeyError, TypeError):
         return None

@@ -47,6 +47,7 @@ from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.base.small_files import FILE_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,7 +222,8 @@ def read_directory(directory: str) -> dict[str, tuple[x509.Certificate, ...]]:
     chains = {}
     with os_errors_as("unreadable", code=USAGE, path=directory):
         for path in sorted(Path(directory).iterdir()):
-            text = path.read_text(errors="replace") if path.is_file() else ""
+            may_be_pem = path.is_file() and path.stat().st_size <= FILE_BYTES_MAX
+            text = path.read_text(errors="replace") if may_be_pem else ""
             if "-----BEGIN CERTIFICATE-----" in text:
                 try:
                     chains[str(path)] = pem.parse(text)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 from contextlib import closing, suppress
 from http.client import HTTPException
-from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.loopback import is_loopback
@@ -23,6 +22,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.base.small_files import read_small_file
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import schema
 from balsad.server.storage.bolt.tree import View
@@ -58,7 +58,8 @@ def _common_name(path: str) -> str:
     from balsad.balsadm.operations.certs.pem import parse
 
     with suppress(OSError, ValueError, IndexError):  # the connection reports an invalid file
-        return str(parse(Path(path).read_text())[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value)
+        certificates = parse(read_small_file(path).decode(errors="replace"))
+        return str(certificates[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value)
     return ""
 
 

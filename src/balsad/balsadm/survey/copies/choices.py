@@ -21,6 +21,7 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.base.small_files import parse_json, read_small_file
 
 EXPORTED: Final = "exported"
 _FORMAT: Final = 1
@@ -44,8 +45,7 @@ def read_choice(name: str, revision: int) -> LocalChoice | None:
     Returns None for a missing or damaged record too. That is safe: the operator is asked again.
     """
     try:
-        with open(_path(name), "rb") as file:
-            fields = json.load(file)
+        fields = parse_json(read_small_file(_path(name)))
         choice = of_plain(LocalChoice, fields)
     except (Problem, OSError, ValueError):
         return None

@@ -19,10 +19,13 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from balsad.base.small_files import read_small_file
 from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.context import presented_chain
 from balsad.base.tls.der import INTEGER, SEQUENCE, DerError, element, enter, integer
 
+_LIST_BYTES_MAX: Final = 256 << 20
+"""The lists of large CAs have tens of megabytes."""
 _PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
 _TIMES: Final = (0x17, 0x18)
 
@@ -46,8 +49,7 @@ class RevocationList:
             status = os.stat(self._path)
             stamp = (status.st_mtime_ns, status.st_size, status.st_ino)
             if stamp != self._stamp:
-                with open(self._path, "rb") as file:
-                    self._serials = revoked_serials(file.read())
+                self._serials = revoked_serials(read_small_file(self._path, _LIST_BYTES_MAX))
                 self._stamp = stamp
             serial = int(str(certificate["serialNumber"]), 16)
         except (OSError, ValueError) as error:
