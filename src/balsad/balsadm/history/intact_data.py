@@ -1,23 +1,25 @@
 """Applies the log of an intact member to its db file, in one pass over that file and without a copy of it.
 
-It needs only the end of the log: the entries after the db's consistent index. Like salvage.py, it applies those above
-the commit index too. Unlike that, it mends nothing: at any sign of damage it raises NotIntactError.
+It applies the entries after the db's consistent index, like salvage.py also those above the commit index. Unlike
+that, it repairs nothing, and raises NotIntactError unless all of these are right:
 
-    checked                                           not checked
-    the checksum of each record in the given log      the log before that
-    the tree of pages, and the fields of each row     the bytes of values, which have no checksum
-    that no revision since the compaction is missing
+    the checksum of each record in the end of the log
+    the tree of pages, and the fields of each row
+    the revisions since the last compaction
+    the keys and values, as far as the whole log has them (value_check.py)
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from balsad.balsadm.history.log_entries import append_entries
+from balsad.balsadm.history.logged_puts import LoggedPuts
 from balsad.balsadm.history.salvage import restore_membership
+from balsad.balsadm.history.value_check import suspect_rows
 from balsad.balsadm.history.verifier import MEMBER_ERRORS, run_member
 from balsad.server.mvcc.history import change_count, changes_between
 from balsad.server.mvcc.store import Store
@@ -46,8 +48,11 @@ class AppliedLog:
 
 
 @contextmanager
-def applied_log(db: str, wal_dir: str, scratch: str) -> Iterator[AppliedLog]:
-    """Neither `db` nor `wal_dir` is changed. `scratch` is an empty directory. Raises NotIntactError, OSError."""
+def applied_log(db: str, wal_dir: str, scratch: str, await_puts: Callable[[], LoggedPuts]) -> Iterator[AppliedLog]:
+    """Neither `db` nor `wal_dir` is changed. `scratch` is an empty directory. Raises NotIntactError, OSError.
+
+    `wal_dir` needs only the end of the log. `await_puts` returns the puts of all of it, which are read meanwhile.
+    """
     member, key_counts = DataDir(os.path.join(scratch, "data")), []
     with ExitStack() as files:
         try:
@@ -58,6 +63,10 @@ def applied_log(db: str, wal_dir: str, scratch: str) -> Iterator[AppliedLog]:
                 append_entries(member.wal, log.entries(range(applied + 1, last_index + 1)))
                 run_member(member.path, disk, lambda store: key_counts.append(_count_keys_if_complete(store)))
                 restore_membership(view, disk)
+                if (puts := await_puts()).last_index < min(applied, log.last_index) and applied > log.snapshot_index:
+                    raise ValueError("the log could not be read to its end")
+                if suspects := suspect_rows(view, applied, puts):
+                    raise ValueError(f"revision {suspects[0].revision} differs from the log")
         except MEMBER_ERRORS as error:
             raise NotIntactError(str(error)) from error
         yield AppliedLog(

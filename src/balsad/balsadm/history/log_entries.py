@@ -14,7 +14,7 @@ from balsad.balsadm.base.files import private_opener
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.entries import decode_entry, recursion_limit_for
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
-from balsad.server.proto.rpc_pb2 import TxnRequest
+from balsad.server.proto.rpc_pb2 import PutRequest, RequestOp, TxnRequest
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import ConfChangeType, Entry, EntryType, HardState
 from balsad.server.storage.wal.options import NO_SYNC, WalOptions
@@ -51,12 +51,29 @@ def written_keys(request: InternalRaftRequest) -> list[bytes]:
     return list(dict.fromkeys(filter(None, keys)))
 
 
+def possible_puts(txn: TxnRequest) -> list[PutRequest]:
+    """The puts of all branches, in the order in which they would be applied."""
+    puts = []
+    for operation in txn.success[:] + txn.failure[:]:
+        kind = operation.WhichOneof("request")
+        if kind == "request_put":
+            puts.append(operation.request_put)
+        elif kind == "request_txn":
+            puts += [inner.request_put for inner in _operations(operation.request_txn) if inner.HasField("request_put")]
+    return puts
+
+
 def _txn_keys(txn: TxnRequest) -> Iterator[bytes]:
+    for operation in _operations(txn):
+        yield operation.request_put.key
+        yield operation.request_delete_range.key
+
+
+def _operations(txn: TxnRequest) -> Iterator[RequestOp]:
     remaining = [*txn.success, *txn.failure][::-1]
     while remaining:
         operation = remaining.pop()
-        yield operation.request_put.key
-        yield operation.request_delete_range.key
+        yield operation
         if operation.HasField("request_txn"):
             remaining += [*operation.request_txn.success, *operation.request_txn.failure][::-1]
 

@@ -9,7 +9,7 @@ applied: their conditions and revisions assume the missing ones. Entries above t
 some were acknowledged. Whatever is missing from the result is listed in `Loss`.
 
 Valid pages do not show that a db is complete. Its result is therefore compared with that of an earlier base, and is
-searched for revisions and logged writes that it lacks.
+searched for revisions and logged writes that it lacks. A damaged row gets the key and value of its logged put.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
-from balsad.balsadm.history.log_entries import append_entries, member_rows, store_request, written_keys
+from balsad.balsadm.history.log_entries import append_entries, member_rows, possible_puts, store_request, written_keys
+from balsad.balsadm.history.logged_puts import LoggedPuts, fingerprint
 from balsad.balsadm.history.salvage_check import (
     RowCache,
     ends_with_last_write,
@@ -36,13 +37,14 @@ from balsad.balsadm.history.salvage_check import (
     missing_revisions,
     summarize_rows,
 )
+from balsad.balsadm.history.value_check import SuspectRow, suspect_rows
 from balsad.balsadm.history.verifier import MEMBER_ERRORS, run_member
 from balsad.balsadm.output.progress import stage
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view
-from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, open_damaged, readable_rows
+from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, key_row, open_damaged, readable_rows
 from balsad.server.offline.restore import trial_member
 from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScanDisk
 from balsad.server.offline.wal_scan import ScannedLog, scan_log
@@ -140,6 +142,7 @@ class _Work:
     rows: dict[str, RowCache]
     """By file: its states have most pages in common."""
     last_index: int
+    puts: LoggedPuts
 
 
 def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, last_index: int = WHOLE_LOG) -> Salvaged:
@@ -163,7 +166,10 @@ def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, l
             damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
             with _reading(disk, "progress.check-pages", db_bytes):
                 bases = _bases(place, db, log, is_db_intact=not db_problem)
-            work = _Work(log, db, scratch, files, {}, last_index)
+            puts = LoggedPuts(files.enter_context(tempfile.TemporaryFile(dir=scratch)))
+            if is_source:
+                puts.add_entries(log.entries(log.positions))
+            work = _Work(log, db, scratch, files, {}, last_index, puts)
             for base in bases:
                 if base.kind is BaseKind.PREVIOUS and not db_problem:
                     continue  # It only serves to check the db.
@@ -174,7 +180,8 @@ def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, l
                     continue
                 if base.kind is BaseKind.DB and (is_source or built.result.loss):
                     built = _cross_check(built, bases, work)
-                    if built.result.base is not BaseKind.DB or built.result.loss.revisions:
+                    has_lost_rows = built.result.loss.revisions and not built.result.damage
+                    if built.result.base is not BaseKind.DB or has_lost_rows:
                         damage.append(f"{place.db}: a page is outdated")
                 damage += built.result.damage
                 with _reading(built.disk, "progress.write", os.path.getsize(built.disk.path)):
@@ -288,12 +295,13 @@ def _build(base: _Base, work: _Work) -> _Built:
         assert base_view is not None, "it has been restored"
         if end > base.index:
             _check_same_cluster(base_view, base.index, log)
+        damaged = [row for row in suspect_rows(base_view, base.index, work.puts) if row.is_damaged]
+        corrected = _correct_rows(damaged, log, disk)
         append_entries(member.wal, log.entries(range(base.index + 1, min(end, work.last_index) + 1)))
         run_member(member.path, disk)
         shutil.rmtree(member.wal)
         restore_membership(base_view, disk)
         newest = None if work.db is None else work.db.newest_view()
-        corrected: tuple[str, ...] = ()
         with open_view(member.db, disk) as view:
             revision = max(last_revision(view), 1)
             if base.kind is BaseKind.EMPTY and newest is not None:
@@ -305,9 +313,13 @@ def _build(base: _Base, work: _Work) -> _Built:
         if not copied.holes:
             with _reading(base_disk, "progress.check-rows", os.path.getsize(base_path)):
                 rows = summarize_rows(base_view, work.rows.setdefault(base_path, {}))
-            unapplied = (*missing_puts(base_view, rows, log, base.index), *loss.unapplied)
+            repaired = {row.original.entry_index for row in damaged if row.original is not None}
+            missing = [index for index in missing_puts(base_view, rows, log, base.index) if index not in repaired]
+            unapplied = (*missing, *loss.unapplied)
             loss = replace(loss, revisions=tuple(missing_revisions(base_view, rows)), unapplied=unapplied)
             is_checked |= ends_with_last_write(base_view, rows, log, base.index)
+        dropped = [(row.revision, row.revision) for row in damaged if row.original is None]
+        loss = replace(loss, revisions=tuple(sorted({*loss.revisions, *dropped})))
     result = Salvaged(
         base=base.kind,
         replayed=end - base.index,
@@ -320,6 +332,33 @@ def _build(base: _Base, work: _Work) -> _Built:
         is_checked=is_checked,
     )
     return _Built(result, disk)
+
+
+def _correct_rows(damaged: list[SuspectRow], log: ScannedLog, disk: CopyOnWriteDisk) -> tuple[str, ...]:
+    """Write the logged key and value to each row, or drop it if its put is unknown. Returns a line for each."""
+    if not damaged:
+        return ()
+    lines = []
+    with closing(Backend.open(disk, disk.path, sync=False, appends=True)) as backend:
+        for suspect in damaged:
+            if (original := suspect.original) is None:
+                backend.delete(schema.KEY, suspect.row)
+                lines.append(f"revision {suspect.revision} of the db has a value that no logged write has")
+                continue
+            request = store_request(next(log.entries([original.entry_index])))
+            stored = key_row(suspect.row, backend.get(schema.KEY, suspect.row) or b"")
+            if request is None or stored is None:
+                raise _not_reproduced(suspect.revision)
+            puts = [request.put, *possible_puts(request.txn)]
+            put = next(put for put in puts if fingerprint(put.key, put.value) == original.fingerprint)
+            stored.key, stored.value = put.key, put.value
+            backend.put(schema.KEY, suspect.row, stored.SerializeToString())
+            lines.append(_replaced_by_log(suspect.revision))
+    return tuple(lines)
+
+
+def _replaced_by_log(revision: int) -> str:
+    return f"revision {revision} of the db differs from the log, whose write replaces it"
 
 
 def _check_same_cluster(view: View, index: int, log: ScannedLog) -> None:
@@ -377,7 +416,7 @@ def _compare_rows(damaged: View, rebuilt: View) -> tuple[str, ...]:
         if suspect is not None:
             if logged != value:
                 raise _not_reproduced(suspect)
-            corrected.append(f"revision {suspect} of the db differs from the log, whose write replaces it")
+            corrected.append(_replaced_by_log(suspect))
             suspect = None
         elif logged != value and _hash_write(value) not in logged_writes():
             if logged is None:

@@ -1,4 +1,4 @@
-"""Transfers the last segments of a WAL, without the zeros at their end.
+"""Transfers segments of a WAL, without the zeros at their end.
 
 A member allocates 64 MB for each segment in advance. Those blocks are not holes, so `tar --sparse` sends them all.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import IO, Final
@@ -54,6 +54,17 @@ def fetch_segments_since(machine: Machine, wal_dir: str, index: int, local_dir: 
     for name in names[first:]:
         _fetch_segment(machine, wal_dir, name, local_dir)
     return True
+
+
+def stream_segments(machine: Machine, wal_dir: str, consume: Callable[[IO[bytes]], None]) -> None:
+    """Pass each segment to `consume`, oldest first, without storing it. Raises Problem."""
+
+    def skip_header(stream: IO[bytes]) -> None:
+        stream.readline()
+        consume(stream)
+
+    for name in list_segments(machine, wal_dir):
+        machine.run(_SCRIPT.call("print_used_part", f"{wal_dir}/{name}"), consume=skip_header)
 
 
 def _fetch_segment(machine: Machine, wal_dir: str, name: str, local_dir: str) -> None:

@@ -2,6 +2,7 @@
 
     its db file, read once --+-> the whole log is applied -> new IDs, a raised revision -> NEW_PATCH, and an archive
     the end of its log ------+
+    all of its log, streamed -> the db's values are checked
 
 The host applies the patch to a copy of its own file (hosts/db_patch.py). COPY gets only the end of the log, and what
 the db file showed. The history is not dropped here: the member compacts it while it serves.
@@ -29,13 +30,15 @@ from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.intact_data import NotIntactError, applied_log
+from balsad.balsadm.history.logged_puts import LoggedPuts
 from balsad.balsadm.history.v2_keys import V2State, fetch_v2_files
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.db_patch import DD_BYTES, PatchedDb, readable_db, stage_patched
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.last_segment import stream_segments
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import HostFailed
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.member_data.archives import NEW_PATCH
@@ -144,23 +147,30 @@ def _try_patch(plan: ClusterPlan, directory: str) -> ClusterPlan | None:
     copy = os.path.join(directory, COPY)
     shutil.rmtree(copy, ignore_errors=True)
     try:
-        with tempfile.TemporaryDirectory(dir=directory) as scratch, ThreadPoolExecutor(1) as pool:
-            return _make_patch(plan, directory, scratch, pool)
+        with (
+            tempfile.TemporaryDirectory(dir=directory) as scratch,
+            tempfile.TemporaryFile(dir=scratch) as puts_file,
+            ThreadPoolExecutor(2) as pool,
+        ):
+            return _make_patch(plan, directory, scratch, pool, LoggedPuts(puts_file))
     except (NotIntactError, OpsError, UnreadableDb, HostFailed):
         shutil.rmtree(copy, ignore_errors=True)
         return None
 
 
-def _make_patch(plan: ClusterPlan, directory: str, scratch: str, pool: ThreadPoolExecutor) -> ClusterPlan:
+def _make_patch(
+    plan: ClusterPlan, directory: str, scratch: str, pool: ThreadPoolExecutor, puts: LoggedPuts
+) -> ClusterPlan:
     host, copy = plan.host_of(plan.survivor), os.path.join(directory, COPY)
     found = read_db(host, lambda view: _describe_db(view, quota_of(plan)))
     if found is None:
         raise NotIntactError("the db file is missing")
     on_all(plan.joining_hosts, lambda other: HostWork(other, plan.stamp).require_space(found.size_bytes))
     v2 = pool.submit(copy_context().run, _read_v2_keys, plan, host, found.series, scratch)  # mostly work of the host
+    logged = pool.submit(copy_context().run, _read_puts, host, puts)
     position = _fetch_log(host, found.state, copy)
 
-    with readable_db(host, scratch) as db, applied_log(db, DataDir(copy).wal, scratch) as applied:
+    with readable_db(host, scratch) as db, applied_log(db, DataDir(copy).wal, scratch, logged.result) as applied:
         plan = with_source_described(plan, applied.disk.path, applied.disk)
         patched = PatchedDb(applied.disk, found.head)
         plan = write_new_data(plan, applied.disk.path, directory, *v2.result(), position.index, patched)
@@ -172,6 +182,11 @@ def _make_patch(plan: ClusterPlan, directory: str, scratch: str, pool: ThreadPoo
     return replace(
         plan, patched_key_count=applied.key_count, uncommitted_entries=applied.uncommitted, applied_log=position.end
     )
+
+
+def _read_puts(host: MemberHost, puts: LoggedPuts) -> LoggedPuts:
+    stream_segments(machine_of(host), host.log_dir, puts.add_segment)
+    return puts
 
 
 def _describe_db(view: View, quota_bytes: int) -> _OwnDb:
