@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.progress_record import Setback
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
@@ -242,6 +243,7 @@ EXAMPLES = [
         "clients-rejected",
         "show log",
     ),
+    (replace(THREE, setback=Setback(unit="revision", present=2, earlier=501, seen_at="")), "went-back", "recover --from FILE"),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
     (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),

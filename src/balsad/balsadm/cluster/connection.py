@@ -54,6 +54,10 @@ class Detected:
     """The revision of that database, if it lists only this member."""
     initial_endpoints: tuple[str, ...] = ()
     """Where members that its data does not list would serve: those of its `initial-cluster`, and those that list it."""
+    silent_callers: tuple[str, ...] = ()
+    """If its data lists no peer: the peer URLs of the servers that call it, but do not respond to clients."""
+    other_callers: tuple[str, ...] = ()
+    """The addresses of the callers that have no open peer port either, such as a monitoring system."""
     may_have_waiting_member: bool = False
     """Whether balsadm has stopped it, or its record of a rebuild names members that have not joined."""
     load_balancer: str = ""

@@ -5,9 +5,11 @@
 
     {"format": 1, "clusters": {"prod": [{"cluster_id": "1ffab5c9fbd3e060", "index": 4711, "at": "2026-12-18T15:00:04Z",
       "source": "backup run", "members": [{"name": "etcd01", "id": "bd44b980d536ebb1", "peer_urls": ["https://..."],
-      "client_urls": ["https://..."], "is_learner": false}]}]}}
+      "client_urls": ["https://..."], "is_learner": false}]}]},
+     "progress": {"prod": {"cluster_id": "1ffab5c9fbd3e060", "revision": 90210, "at": "2027-01-04T09:12:55Z"}}}
 
 A member with stale data reports an old member list. Within one cluster, the higher index wins.
+`progress` is optional. It has a revision that the cluster has served: see progress_record.py.
 """
 
 from __future__ import annotations
@@ -28,6 +30,8 @@ from balsad.base.small_files import parse_json, read_small_file
 from balsad.client.messages import Member, MemberListResponse
 
 _FORMAT: Final = 1
+_CLUSTERS: Final = "clusters"
+_PROGRESS: Final = "progress"
 _KEPT: Final = 20
 """Changes of members that are kept for each cluster."""
 
@@ -75,6 +79,15 @@ class Membership:
     @property
     def names(self) -> list[str]:
         return [member.name for member in self.members]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Progress:
+    """A revision that a cluster has served."""
+
+    cluster_id: str
+    revision: int
+    at: str
 
 
 def membership_of(seen: Sequence[MemberStatus], source: str) -> Membership:
@@ -145,7 +158,7 @@ def notes_path(cluster_file: str) -> str:
 
 def read_notes(path: str, cluster: str) -> tuple[Membership, ...]:
     """All that was recorded of a cluster, the oldest first; nothing where the file is missing or of another format."""
-    recorded = (_read(path) or {}).get(cluster)
+    recorded = (_read(path) or {}).get(_CLUSTERS, {}).get(cluster)
     with suppress(ValueError, TypeError):
         return tuple(of_plain(Membership, entry) for entry in recorded or ())
     return ()
@@ -165,22 +178,44 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
         is_same = last.cluster_id == found.cluster_id
         if (not is_same and not is_new) or (is_same and (found.members == last.members or found.index < last.index)):
             return False
-    whole = _read(path)
-    if whole is None:
-        return False
-    whole[cluster] = [to_plain(membership) for membership in (*recorded, found)][-_KEPT:]
-    return _write(path, whole)
+    return replace_notes(path, cluster, (*recorded, found))
+
+
+def replace_notes(path: str, cluster: str, recorded: Sequence[Membership]) -> bool:
+    """Returns False where this user may not write."""
+    return _store(path, _CLUSTERS, cluster, [to_plain(membership) for membership in recorded[-_KEPT:]])
+
+
+def read_progress(path: str, cluster: str) -> Progress | None:
+    with suppress(LookupError, ValueError, TypeError):
+        return of_plain(Progress, (_read(path) or {})[_PROGRESS][cluster])
+    return None
+
+
+def write_progress(path: str, cluster: str, progress: Progress) -> bool:
+    """Returns False where this user may not write."""
+    return _store(path, _PROGRESS, cluster, to_plain(progress))
 
 
 def forget(path: str, cluster: str) -> None:
     """Drop the record of a cluster. Does nothing where this user may not write."""
     whole = _read(path)
-    if whole and whole.pop(cluster, None) is not None:
+    if whole and any(cluster in section for section in whole.values()):
+        for section in whole.values():
+            section.pop(cluster, None)
         _write(path, whole)
 
 
+def _store(path: str, section: str, cluster: str, value: object) -> bool:
+    whole = _read(path)
+    if whole is None:
+        return False
+    whole[section][cluster] = value
+    return _write(path, whole)
+
+
 def _write(path: str, whole: Mapping[str, Any]) -> bool:
-    text = json.dumps({"format": _FORMAT, "clusters": whole}, indent=1, ensure_ascii=False)
+    text = json.dumps({"format": _FORMAT, **whole}, indent=1, ensure_ascii=False)
     try:
         replace_file(path, text.encode(), PUBLIC_FILE)
     except OSError:
@@ -199,15 +234,18 @@ def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tup
 
 
 def _read(path: str) -> dict[str, Any] | None:
-    """The records by cluster; None for a file that another user wrote, or a later release."""
+    """The sections, each by cluster; None for a file that another user wrote, or a later release."""
     try:
         whole = parse_json(read_small_file(path))
     except FileNotFoundError:
-        return {}
+        return {_CLUSTERS: {}, _PROGRESS: {}}
     except (OSError, ValueError):
         return None
     is_ours = isinstance(whole, dict) and whole.get("format") == _FORMAT
-    return dict(whole["clusters"]) if is_ours and isinstance(whole.get("clusters"), dict) else None
+    if not is_ours or not isinstance(whole.get(_CLUSTERS), dict):
+        return None
+    progress = whole.get(_PROGRESS)
+    return {_CLUSTERS: whole[_CLUSTERS], _PROGRESS: progress if isinstance(progress, dict) else {}}
 
 
 def is_peer_url(text: str) -> bool:

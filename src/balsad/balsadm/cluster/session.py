@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.cluster.member_records import Membership
     from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.balsadm.cluster.progress_record import ProgressRecord, Setback
     from balsad.balsadm.config.cluster_file import ClusterFile
     from balsad.client.client import Client
     from balsad.client.loops import SmallLoop
@@ -52,6 +53,8 @@ class ClusterSession:
         self.complete: Callable[[Connection], Connection] = lambda connection: connection
         """Adds what the members' own settings say. Hosts are known only to higher layers, which set it."""
         self.before_connecting: Callable[[], None] = lambda: None
+        self.setback: Setback | None = None
+        """Set if the last probe has found the cluster behind a state in which it was seen."""
         self._flags = flags
         self.console = console
         self._command = command
@@ -220,11 +223,25 @@ class ClusterSession:
         from balsad.balsadm.cluster.members import probe_cluster
         from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
 
+        record = self._progress_record()
         seen = self.call(probe_cluster(self.client, self.timeout_s))
         if in_doubt(seen):
             refine_verdicts(seen, page_tls(self.connection))
+        self.setback = None if record is None else record.compare(seen)
         self.note_members(seen)
         return seen
+
+    def accept_setback(self) -> None:
+        """Record that the operator keeps the cluster, although it has gone back. Raises Problem."""
+        if self.setback is not None and (record := self._progress_record()) is not None:
+            record.accept(self.probe())
+            self.setback = None
+
+    def _progress_record(self) -> ProgressRecord | None:
+        from balsad.balsadm.cluster.progress_record import ProgressRecord
+
+        cluster = self.connection.cluster
+        return ProgressRecord(cluster) if cluster is not None and cluster.path else None
 
     def note_members(self, seen: Sequence[MemberStatus], *, is_new: bool = False) -> None:
         """Remember who belongs to the cluster. `is_new`: it was recreated with another ID."""

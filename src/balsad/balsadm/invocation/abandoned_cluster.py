@@ -3,6 +3,7 @@
 That is the state after a restore on this host alone, and after a loss of its data. Its endpoints are added, so that
 commands see the cluster that the other hosts see. It is looked for at the hosts in `initial-cluster`, and then at those
 that connect to the peer port: under kubeadm, that setting may name only the member itself.
+A caller that does not respond is passed on to the survey, which visits its host or names it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from balsad.balsadm.cluster.connection import Connection, Detected, make_client
 from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.hosts.model.host import hostname_of
-from balsad.balsadm.survey.member_search.callers import find_callers
+from balsad.balsadm.survey.member_search.callers import find_callers, find_open_peer_urls
 from balsad.client.loops import SmallLoop
 from balsad.ctl.console import Console
 
@@ -27,11 +28,16 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     if detected is None or len(detected.stored_members) > 1:
         return connection
     own_url, *others = connection.endpoints
-    own, reports = _ask(connection, detected, console, [*detected.initial_endpoints, *_on_other_hosts(others, own_url)])
+    known = [*detected.initial_endpoints, *_on_other_hosts(others, own_url)]
+    own, reports, _ = _ask(connection, detected, console, known)
     if not reports:
         callers = find_callers(detected.peer_urls, is_running=detected.is_running)
         urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
-        own, reports = _ask(connection, detected, console, urls)
+        own, reports, responding = _ask(connection, detected, console, urls)
+        if not reports and (silent := [host for host in callers if host not in responding]):
+            servers = find_open_peer_urls(silent, detected.peer_urls[0])
+            rest = tuple(host for host in silent if host not in servers)
+            detected = replace(detected, silent_callers=tuple(servers.values()), other_callers=rest)
 
     # A rebuild and the search for second clusters ask at these, whichever cluster is selected.
     listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
@@ -53,15 +59,18 @@ def _on_other_hosts(urls: Sequence[str], own_url: str) -> list[str]:
 
 def _ask(
     connection: Connection, detected: Detected, console: Console, urls: Sequence[str]
-) -> tuple[ServerReport | None, list[ServerReport]]:
-    """Return the report of this machine's member, and those of the other servers that list it. No password is sent."""
+) -> tuple[ServerReport | None, list[ServerReport], set[str]]:
+    """Return the report of this machine's member, those of the servers that list it, and all hosts that respond.
+
+    No password is sent.
+    """
     if not urls:
-        return None, []
+        return None, [], set()
     loop = SmallLoop()
     try:
         client = make_client(connection.of_user("", ""), loop, console)
     except Problem:  # the command reports it if it needs a connection
-        return None, []
+        return None, [], set()
     own, *others = loop.run(ask_servers(client, [connection.endpoints[0], *urls])).values()
     loop.run(client.close())
 
@@ -71,7 +80,8 @@ def _ask(
             entry = other.member_at(detected.peer_urls)
             if entry is not None and entry.clientURLs:  # it has served there
                 listing.append(other)
-    return own if isinstance(own, ServerReport) else None, listing
+    responding = {hostname_of(other.endpoint) for other in others if isinstance(other, ServerReport)}
+    return own if isinstance(own, ServerReport) else None, listing, responding
 
 
 def _prevails(other: ServerReport, own: ServerReport | None, detected: Detected) -> bool:

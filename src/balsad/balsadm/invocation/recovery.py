@@ -69,7 +69,7 @@ from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, 
 from balsad.balsadm.texts import Note
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
-_ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
+_ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden", "caller-silent")
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
 _PASSING: Final = (
     SituationId.PARTITIONED,
@@ -79,7 +79,7 @@ _PASSING: Final = (
     SituationId.UNEXPLAINED,
 )
 """Situations that an election or a start also causes, for a few seconds."""
-_LOST_WRITES: Final = (SituationId.WRITES_ELSEWHERE, SituationId.UNCOMPARED)
+_LOST_WRITES: Final = (SituationId.WRITES_ELSEWHERE, SituationId.UNCOMPARED, SituationId.WENT_BACK)
 _UNCHANGED: Final = (USAGE, REFUSED)
 
 
@@ -331,7 +331,8 @@ class Recovery:
 
     def _keep_current(self, report: Examination) -> None:
         declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
-        plan = [self.context.text("step.keep-current", copies=self._name_briefly(declined))]
+        text_id = "step.keep-current" if declined else "step.accept-setback"
+        plan = [self.context.text(text_id, copies=self._name_briefly(declined))]
         self.output.show(cost_of_giving_up(declined))
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)

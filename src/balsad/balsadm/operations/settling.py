@@ -35,9 +35,13 @@ from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 
 def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
     """Keep the cluster's data instead of each copy that the survey has reported."""
+    declined = [copy for copy in facts.copies if copy.needs_decision or copy.is_possible_loss or copy.is_settled]
+    if not declined and facts.setback is not None:
+        sources.session.accept_setback()
+        return
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    _record(search, [copy for copy in facts.copies if copy.needs_decision or copy.is_possible_loss or copy.is_settled])
+    _record(search, declined)
 
 
 def files_given_up(facts: Facts, source: str) -> list[DataCopy]:
@@ -90,6 +94,7 @@ def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) 
 def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
     if (current := Current.find(search)) is None:
         raise Problem("no-answer", endpoints=", ".join(search.facts.endpoints))
+    search.session.accept_setback()
     choices, revision, output = current.data.choices, current.data.position.db_revision, search.sources.output
     marks = tuple(sorted(choices.marks.union(copy.mark for copy in copies if copy.mark)))
     times = [copy.written_at for copy in copies if copy.written_at is not None]

@@ -5,6 +5,8 @@
     missing_members   members of the cluster file that `etcd --force-new-cluster` has dropped
     removed_here      this machine's member has data, but is no longer listed
     rivals            running servers that belong to this cluster, but have a history of their own
+    setback           the cluster is behind a state in which balsadm has seen it
+    silent_callers    servers that take this machine's only member for their peer, and do not respond
 
 With any of these, the cluster is not called healthy. A reading that fails is added to `Facts.unread`.
 """
@@ -98,12 +100,15 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     facts = _with_missing_members(facts, session, members)
     facts = replace(facts, removed_here=_removed_local_member(session, facts))
 
+    if facts.has_quorum:
+        facts = _with_callers(replace(facts, setback=session.setback), sources)
     if facts.responding:
         facts = with_rivals(facts, session, asks_former=_should_ask_former_members(depth, members))
     if depth.is_thorough:
         facts = with_revision_gaps(facts, session, members)
     rejects_tokens = any(member.rejects_tokens for member in facts.members)
-    if facts.missing_members or facts.rivals or facts.removed_here or rejects_tokens:
+    may_lack_data = facts.rivals or facts.setback or facts.silent_callers
+    if facts.missing_members or facts.removed_here or may_lack_data or rejects_tokens:
         facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
 
@@ -114,6 +119,16 @@ def _with_missing_members(facts: Facts, session: ClusterSession, members: Sequen
         unread = Unread(source="removal", about=facts.title, reason=missing.reason)
         return replace(facts, unread=(*facts.unread, unread))
     return replace(facts, missing_members=missing)
+
+
+def _with_callers(facts: Facts, sources: Sources) -> Facts:
+    """A member that balsadm has rebuilt is expected to get calls from those that were left behind."""
+    detected = sources.session.connection.detected
+    if detected is None or len(facts.members) > 1 or facts.may_be_rebuilt:
+        return facts
+    reason = sources.output.text("survey.other-caller")
+    named = (Unread(source="callers", about=host, reason=reason, is_fault=False) for host in detected.other_callers)
+    return replace(facts, silent_callers=detected.silent_callers, unread=(*facts.unread, *named))
 
 
 def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) -> bool:

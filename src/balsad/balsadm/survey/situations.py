@@ -279,6 +279,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A serving member keeps rejecting expired client certificates, or is out of file descriptors",
             "Renew them, or stop the client that it names",
         ),
+        TableRule(
+            history_choice.went_back,
+            (Id.WENT_BACK,),
+            "The cluster is behind a revision at which balsadm has seen it, and no copy has the missing writes",
+            "`--from FILE`; `--from MEMBER` if it was recreated on purpose",
+        ),
     ),
     Stage.LAST: (
         TableRule(

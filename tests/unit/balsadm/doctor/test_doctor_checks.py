@@ -17,6 +17,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.cluster.progress_record import Setback
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.machine import inspect_machine
@@ -158,6 +159,11 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         "https://10.0.0.33:2379/version",
     ),
     "data-elsewhere": (replace(with_member(3), copies=EMPTIED), "balsadm recover --from /saved.db"),
+    "went-back": (
+        replace(HEALTHY, setback=Setback(unit="revision", present=2, earlier=501, seen_at="2027-01-04T09:12:55Z")),
+        "balsadm recover --from FILE",
+    ),
+    "caller-silent": (replace(HEALTHY, silent_callers=("http://10.0.0.9:2380",)), "balsadm recover"),
     "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
     "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
     "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),

@@ -49,6 +49,9 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
     may_accept_writes = state in _STATE_COLORS or state is ClusterState.UNKNOWN
     if full and may_accept_writes:
         return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
+    has_all_voters = health.state in (ClusterState.HEALTHY, ClusterState.SINGLE)
+    if has_all_voters and (facts.setback or facts.silent_callers):
+        return Headline(Note("recover.serves.went-back" if facts.setback else "recover.serves", fields), Color.WARNING)
     return Headline(Note(f"status.{state}", fields), _STATE_COLORS.get(state, Color.ERROR))
 
 

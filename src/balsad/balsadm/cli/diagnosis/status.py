@@ -13,7 +13,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.diagnosis.doctor import report_failure
-from balsad.balsadm.cli.diagnosis.health_report import findings_report, state_headline
+from balsad.balsadm.cli.diagnosis.health_report import fault_headline, findings_report, state_headline
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.health import Examination, summarize
@@ -22,6 +22,7 @@ from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.terminal import Color, Colored
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.table.situation import SituationId
 from balsad.base.go.sizes import humanize_bytes
 
 WATCH_S: Final = 2.0
@@ -88,7 +89,10 @@ def _show_members(context: Context, report: Examination) -> None:
         revision=max((member.revision for member in members if member.is_alive), default=0),
         alarms=alarms,
     )
-    output.show(Report(situation=[state_headline(context.session.connection.label, report.facts, members)]))
+    headline = state_headline(context.session.connection.label, report.facts, members)
+    if any(finding.id == "data-lost" and finding.severity == "error" for finding in report.findings):
+        headline = fault_headline(context.text, headline, SituationId.WRITES_ELSEWHERE)
+    output.show(Report(situation=[headline]))
     columns = ("member", "health", "role", "version", "db-size", "endpoint")
     output.table(
         columns, [_row(context, *pair) for pair in zip(members, report.facts.members, strict=True)], header=True

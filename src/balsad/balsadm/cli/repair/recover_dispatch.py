@@ -38,7 +38,7 @@ from balsad.balsadm.survey.table.moved_hosts import found_addresses
 from balsad.balsadm.survey.table.situation import Question, Situation, SituationId, recover_with
 from balsad.balsadm.texts import Note
 
-_MAY_HIDE_FAULTS: Final = ("hosts", "hashes", "journals", "removal")
+_MAY_HIDE_FAULTS: Final = ("hosts", "hashes", "journals", "removal", "callers")
 
 
 def run(context: Context) -> None:

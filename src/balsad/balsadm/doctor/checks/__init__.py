@@ -170,6 +170,8 @@ CHECKS: Final[dict[str, Check]] = {
     "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
     "disk-not-mounted": Check(member_health.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
     "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
+    "went-back": Check(availability.went_back, is_advised=True, severity=ERROR, in_status=True),
+    "caller-silent": Check(availability.caller_silent, severity=ERROR, in_status=True),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
     "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),
@@ -182,7 +184,7 @@ CHECKS: Final[dict[str, Check]] = {
         recovery.data_lost,
         (BACKUPS,),
         in_status=True,
-        explains=("timeline-started", "latest-not-restorable", "changes-behind", "data-elsewhere"),
+        explains=("timeline-started", "latest-not-restorable", "changes-behind", "data-elsewhere", "went-back"),
     ),
     "backup-target-unreachable": Check(
         recovery.backup_target_unreachable, (BACKUPS,), in_status=True, explains=_STALE_BACKUP_SYMPTOMS

@@ -10,11 +10,13 @@ that the serving cluster lacks. A *rival* is a server that runs with another his
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.rebuild import RetiredBecause
@@ -82,6 +84,22 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
     if theirs.leased and (keys := copy.own_keys):
         fields |= {"variant": "leased", "leased": len(theirs.leased), "permanent": describe_keys(keys)}
     return fields
+
+
+def went_back(facts: Facts) -> Iterator[Finding]:
+    """Report that the cluster is behind balsadm's record of it, unless a copy shows what it lacks."""
+    if facts.setback is not None and not facts.rivals and not facts.has_missed_copies:
+        fields = asdict(facts.setback)
+        yield Finding(id="went-back", about=facts.title, remedy="", facts={"state": fields.pop("unit"), **fields})
+
+
+def caller_silent(facts: Facts) -> Iterator[Finding]:
+    """Report each unlisted server that calls the only member. That member may have lost its data."""
+    for url in facts.silent_callers:
+        host = hostname_of(url)
+        fields = {"member": facts.members[0].name, "state": "unexamined" if facts.are_copies_read else ""}
+        remedy = ssh_command(host, "true") if facts.are_copies_read else RECOVER
+        yield Finding(id="caller-silent", about=host, remedy=remedy, facts=fields)
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:

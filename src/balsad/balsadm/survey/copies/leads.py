@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import InstalledMember
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -40,6 +41,17 @@ def initial_members(installation: Installation) -> list[KnownMember]:
 def former_members(listing: HostListing) -> list[KnownMember]:
     """The members that a member's own files still name, also after `initial-cluster` was shortened."""
     return [KnownMember(name=name, peer_urls=(url,)) for name, url in listing.former_peers]
+
+
+def calling_members(context: SearchContext) -> list[KnownMember]:
+    """Find out from their hosts who the silent callers are."""
+
+    def identify(url: str) -> KnownMember:
+        unnamed = KnownMember(name=hostname_of(url), peer_urls=(url,))
+        server = inspect_installation(unnamed, context.session.connection.host_settings("")).server
+        return unnamed if server is None else KnownMember(name=server.name, peer_urls=tuple(server.peer_urls))
+
+    return on_all(context.facts.silent_callers, identify)
 
 
 def select_leads(facts: Facts, leads: Iterable[KnownMember]) -> tuple[list[KnownMember], list[KnownMember]]:

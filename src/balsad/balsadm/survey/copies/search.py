@@ -18,7 +18,13 @@ from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.host_files import hung_places, list_files, read_files, select_files
-from balsad.balsadm.survey.copies.leads import follow_leads, former_members, initial_members, peer_addresses
+from balsad.balsadm.survey.copies.leads import (
+    calling_members,
+    follow_leads,
+    former_members,
+    initial_members,
+    peer_addresses,
+)
 from balsad.balsadm.survey.copies.listed_members import competing_members, read_members, report_other_data_dirs
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead, with_unlisted
@@ -102,8 +108,8 @@ def _listed_peers(context: SearchContext) -> set[str]:
 def _collect_leads(
     context: SearchContext, found: Sequence[ReadCopy], listings: Mapping[str, HostListing]
 ) -> list[KnownMember]:
-    """List every member that a setting, a file or balsadm's record names."""
-    leads = []
+    """List every member that a setting, a file or balsadm's record names, or that calls a member."""
+    leads = calling_members(context)
     for installation in context.installations.values():
         leads += initial_members(installation)
     for read in found:

@@ -20,6 +20,7 @@ from typing import NamedTuple
 from balsad.balsadm.base.problem import NotOnLoopback, OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, UnitMasked
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
@@ -128,7 +129,9 @@ def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Fa
         with suppress(Problem):  # it is then offered back, on the condition that it was not removed on purpose
             if server.running is None and _is_stopped_for_good(context.facts, server):
                 retired.add(server.name)
-    facts = replace(context.facts, installed=tuple(installed), retired=frozenset(retired))
+    examined = {hostname_of(url) for member in installed for url in member.peer_urls}
+    silent = tuple(url for url in context.facts.silent_callers if hostname_of(url) not in examined)
+    facts = replace(context.facts, installed=tuple(installed), retired=frozenset(retired), silent_callers=silent)
 
     running = [member.client_urls[0] for member in installed if member.client_urls]
     if running and facts.responding:

@@ -12,9 +12,11 @@ from __future__ import annotations
 import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
+from itertools import compress
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +25,7 @@ from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.hosts.model.host import hostname_of
 
 _LISTEN_S: Final = 0.5
+_CONNECT_S: Final = 1.5
 _CALLERS_MAX: Final = 16
 
 
@@ -37,6 +40,20 @@ def find_callers(peer_urls: Iterable[str], *, is_running: bool) -> list[str]:
         if not is_running:  # a starting process is about to need its port
             callers += _listen_briefly(host, int(port))
     return sorted({caller for caller in callers if not is_loopback(caller)})[:_CALLERS_MAX]
+
+
+def find_open_peer_urls(hosts: Sequence[str], own_peer_url: str) -> dict[str, str]:
+    """By host: its peer URL, if it listens at the same port as this member. A frozen or starting etcd does."""
+    scheme, port = own_peer_url.partition("://")[0], address_of(own_peer_url).rpartition(":")[2]
+
+    def is_open(host: str) -> bool:
+        with suppress(OSError), socket.create_connection((host, int(port)), _CONNECT_S):
+            return True
+        return False
+
+    with ThreadPoolExecutor(_CALLERS_MAX) as pool:
+        listening = list(compress(hosts, pool.map(is_open, hosts)))
+    return {host: f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}" for host in listening}
 
 
 def _connected_to(port: int) -> Iterator[str]:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.protection.health import BackupHealth
     from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.balsadm.cluster.progress_record import Setback
     from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
@@ -283,6 +284,10 @@ class Facts:
     """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
     refused_access: Refusal | None = None
     """The refusal of ssh or sudo, if that is why the members or their certificates are unknown."""
+    setback: Setback | None = None
+    """Set if the cluster serves an earlier state than balsadm has recorded."""
+    silent_callers: tuple[str, ...] = ()
+    """The peer URLs of unlisted servers that call the only member, and whose data has not been examined."""
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
     unfinished_rebuild: UnfinishedRebuild | None = None

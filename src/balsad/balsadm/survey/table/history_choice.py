@@ -69,6 +69,18 @@ def other_histories(case: Case) -> Iterator[Situation]:
         yield replace(situation, action=action).with_facts(ours=", ".join(names_of(our_members)))
 
 
+def went_back(case: Case) -> Iterator[Situation]:
+    """Ask for a file, or for the decision to keep a cluster that is behind its record while no copy has the rest."""
+    serving = [member for member in case.facts.voters if member.health.is_serving]
+    if case.facts.setback is None or not serving or competing_copies(case):
+        return
+    keep = recover_with("--from", serving[0].name)
+    situation = Situation(SituationId.WENT_BACK, command=recover_with("--from", "FILE"), otherwise=keep)
+    if case.answers.source:
+        situation = replace(situation, action=keep_chosen_history(case, ()), question=Question.HISTORY)
+    yield situation
+
+
 def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation | None:
     """Apply the table at the top. Returns None if the members should be started first."""
     facts, theirs = case.facts, others[0]

@@ -27,6 +27,7 @@ class SituationId(StrEnum):
     UNFORMED = "unformed"
     TWO_HISTORIES = "two-histories"
     WRITES_ELSEWHERE = "writes-elsewhere"
+    WENT_BACK = "went-back"
     UNCOMPARED = "uncompared"
     SKIPS_WRITES = "skips-writes"
     CLONE = "clone"
