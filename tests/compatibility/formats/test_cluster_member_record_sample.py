@@ -1,4 +1,4 @@
-"""The member record of a StatefulSet that was added while no member responded: it has no cluster ID."""
+"""Member records: one without a cluster ID, from a StatefulSet that was added while down, and one with a revision."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
-from balsad.balsadm.cluster.member_records import note, read_notes
+from balsad.balsadm.cluster.member_records import Progress, note, read_notes, read_progress
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLE = FORMAT_SAMPLES / "cluster" / "clusters.members.json"
@@ -21,3 +21,12 @@ def test_a_record_without_a_cluster_id_loads_and_is_followed_by_one_with_an_id(t
     assert note(path, "prod", identified)
 
     assert read_notes(path, "prod") == (stored, identified)
+
+
+def test_the_recorded_revision_loads_and_survives_a_change_of_members(tmp_path: Path) -> None:
+    path = str(shutil.copy(SAMPLE.with_name("progress.members.json"), tmp_path))
+    (stored,) = read_notes(path, "prod")
+
+    assert note(path, "prod", replace(stored, members=(replace(stored.members[0], name="m2"),)))
+
+    assert read_progress(path, "prod") == Progress(cluster_id=stored.cluster_id, revision=501, at=stored.at)

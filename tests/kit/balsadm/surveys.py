@@ -243,7 +243,11 @@ EXAMPLES = [
         "clients-rejected",
         "show log",
     ),
-    (replace(THREE, setback=Setback(unit="revision", present=2, earlier=501, seen_at="")), "went-back", "recover --from FILE"),
+    (
+        replace(THREE, setback=Setback(unit="revision", present=2, earlier=501, seen_at="")),
+        "went-back",
+        "recover --from FILE",
+    ),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
     (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),

@@ -29,8 +29,8 @@ from balsad.server.offline.db_file import compacted_revision
 from balsad.server.offline.db_salvage import readable_rows
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.page import LEAF, decode_leaf
+from balsad.server.storage.bolt.tree import View
 
 _MATCHES_FOR_PROOF: Final = 8
 """A row from before the log can equal a failed put. So many of them in the right order do not."""
