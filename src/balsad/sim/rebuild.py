@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.history.intact_data import NotIntactError, applied_log
+from balsad.balsadm.history.logged_puts import LoggedPuts
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import trim
 from balsad.balsadm.operations.member_data.archives import restore_options, skipped_index
@@ -79,9 +80,14 @@ def _replace_data(machine: Machine, disk: SimDisk, last_index: int) -> int:
 def apply_log(old: DataDir, target: str, scratch: str) -> int:
     """As in the command, files that cannot be used as they are get salvaged."""
     try:
-        with applied_log(old.db, old.wal, scratch) as applied:
-            applied.disk.save(target)
-            return applied.uncommitted
+        with tempfile.TemporaryFile(dir=scratch) as file:
+            puts = LoggedPuts(file)
+            for path in sorted(Path(old.wal).glob("*.wal")):
+                with path.open("rb") as segment:
+                    puts.add_segment(segment)
+            with applied_log(old.db, old.wal, scratch, lambda: puts) as applied:
+                applied.disk.save(target)
+                return applied.uncommitted
     except NotIntactError:
         return apply_whole_log(old.path, f"{scratch}/work", target)
 

@@ -84,11 +84,11 @@ class LoggedPuts:
         unpack_head, match_entry, parse = _FRAME_HEAD.unpack_from, _NORMAL_ENTRY.match, InternalRaftRequest.FromString
         while block := stream.read(_READ_BYTES):
             data, at = data[at:] + block, 0
-            view, available = memoryview(data), len(data)
+            available = len(data)
             while (start := at + record.FRAME_HEAD_BYTES) <= available:
                 size, padding = unpack_head(data, at)
                 if not 2 <= size <= SEGMENT_BYTES:  # its end, or damage, which leaves a gap
-                    while stream.read(_READ_BYTES):
+                    while stream.read(_READ_BYTES):  # a sender would fail on a closed pipe
                         pass
                     return
                 end = start + size
@@ -99,7 +99,7 @@ class LoggedPuts:
                     continue
                 try:
                     if found := match_entry(data, start, end):
-                        self._add(read_uvarint(found[1], 0)[0], parse(view[found.end() : end]))
+                        self._add(read_uvarint(found[1], 0)[0], parse(data[found.end() : end]))
                         continue
                 except (DecodeError, WireError):  # such as a request of the v2 API
                     pass
