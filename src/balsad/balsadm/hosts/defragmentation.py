@@ -1,15 +1,19 @@
-"""The temporary files of a defragmentation, `member/snap/db.tmp*`. All functions raise Problem.
+"""The files of a defragmentation. All functions raise Problem.
 
-etcd leaves such a file behind when the disk fills during the copy, and removes it only at its next start.
+etcd leaves `member/snap/db.tmp*` behind when the disk fills during the copy, and removes it only at its next start.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
-from balsad.balsadm.hosts.directories import PERSIST, free_bytes
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import PERSIST, free_bytes, persist, sync_renames
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.placement import DATA_LOCK
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -23,6 +27,20 @@ def available_bytes(host: MemberHost) -> int | None:
         return None
     sizes_kib = machine_of(host).run(_SCRIPT.call("abandoned_kib", data=host.data_dir)).split()
     return free + 1024 * sum(map(int, sizes_kib))
+
+
+@contextmanager
+def durable_defragmentation(host: MemberHost | None) -> Iterator[None]:
+    """Sync the rename with which a defragmentation in the block replaces the db file. `host` is None without access."""
+    if host is None or not supervisor_of(host).is_data_reachable_while_running:
+        yield
+        return
+    machine, directory = machine_of(host), f"{host.data_dir}/member/snap"
+    with suppress(HostUnreachable):  # the defragmentation itself needs only the API
+        sync_renames(machine, directory)
+    yield
+    with suppress(HostUnreachable):
+        persist(machine, directory)
 
 
 def remove_abandoned_copies(host: MemberHost) -> list[str]:

@@ -49,6 +49,11 @@ def boot_id(machine: Machine) -> str:
     return machine.run(_SCRIPT.call("boot_id"))
 
 
+def sync_renames(machine: Machine, path: str) -> None:
+    """Make the renames in a directory, and in its new subdirectories, durable if its file system supports that."""
+    machine.run(_SCRIPT.call("sync_renames", path))
+
+
 def persist(machine: Machine, path: str) -> None:
     machine.run(_SCRIPT.call("persist", path), timeout_s=DISK_WORK_S)
 

@@ -38,6 +38,10 @@ sync_paths() (
     if [ $# != 0 ]; then eval "$flush"; fi
 )
 
+# DIRECTORY. Makes the renames of other programs in it durable, where the file system can. New subdirectories inherit that.
+# etcd does not sync the rename that adopts a leader's snapshot, nor before 3.7.5 that of a defragmentation.
+sync_renames() { chattr +D "$1/" 2> /dev/null || :; }
+
 # NEW PATH. Renames a file or directory, so that PATH is never incomplete.
 rename_durably() { persist -r "$1" && mv "$1" "$2" && persist "$1" "$2"; }
 

@@ -228,6 +228,7 @@ place_data() {
         persist -r "$wal.new"
         rm -r "$new/wal"
     fi
+    sync_renames "$new/snap"
     persist -r "$new"
     if [ ! -e "$aside" ]; then
         if is_open; then echo "etcd was started on $data meanwhile" >&2; exit 1; fi

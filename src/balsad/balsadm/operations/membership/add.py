@@ -22,12 +22,14 @@ from balsad.balsadm.cluster.members import MemberStatus, log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import sync_renames
 from balsad.balsadm.hosts.inspection import NoSupervisor, installed_release
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.model.release import numbers
 from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports
@@ -288,7 +290,10 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self.runtime.claim.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
-            supervisor = supervisor_of(self.plan.installation.host)
+            host = self.plan.installation.host
+            supervisor = supervisor_of(host)
+            if supervisor.is_data_reachable_while_running:
+                sync_renames(machine_of(host), host.data_dir)
             with supervisor.unlimited_start():
                 supervisor.start()
                 self._await_caught_up()

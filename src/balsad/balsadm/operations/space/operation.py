@@ -24,7 +24,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
+from balsad.balsadm.hosts.defragmentation import available_bytes, durable_defragmentation, remove_abandoned_copies
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostUnreachable
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
@@ -163,7 +163,8 @@ class FreeSpace(Operation[SpacePlan]):
                     require_room(voter, host, free_bytes, self.plan.copy_bytes)
         transfer_leadership(self.cluster, voter.name)
         try:
-            self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
+            with durable_defragmentation(host):
+                self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
         except RequestError:
             if host is None or not self._remove_copies(host):
                 self.runtime.output.add_note("space.copy-may-remain", member=voter.name)
