@@ -339,7 +339,7 @@ def forced_new_cluster(operator):
     )
     for host in removed:
         adding = ["recover", "member", host.name, f"--peer-url=https://{host.address}:2380", "--yes"]
-        subprocess.run([*BALSADM, f"--endpoints={client_url(first)}", *adding], check=True)
+        subprocess.run([*BALSADM, f"--endpoints={client_url(first)}", *adding, "--accept-risk"], check=True)
         if host is removed[0]:
             assert subcommands(recover(operator)) == ["restart m1"]
 

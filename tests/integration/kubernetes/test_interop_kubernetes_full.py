@@ -94,7 +94,7 @@ def test_the_objects_are_found_and_deleted_and_an_informer_sees_each_deletion(tm
 
         kind = balsadm("du", *cluster).json["result"]["responsible"]["kind"]
         watching = pool.submit(informer.watch_until_empty)
-        delete = [Path(sys.executable).with_name("balsadm"), "k8s", "delete", kind, "--all", "--yes", *cluster]
+        delete = [Path(sys.executable).with_name("balsadm"), "k8s", "delete", kind, "--all", "-A", "--yes", *cluster]
         peak_kib = int(subprocess.check_output([sys.executable, "-c", PEAK_MEMORY, *delete]).split()[-1])
         freed = balsadm("recover", "space", "--yes", *cluster)
 

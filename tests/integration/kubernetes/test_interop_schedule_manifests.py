@@ -96,12 +96,13 @@ def test_the_manifests_and_their_pods_are_accepted(api_server, command, target, 
     )
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "12345")
+    secret = yaml.safe_load(balsadm(*command.split(), "--print", "secret").out)
     result = balsadm(*command.split(), "--print", "kubernetes")
     assert result.code == 0, result.error
-    secret, workload = yaml.safe_load_all(result.out)
+    settings, workload = yaml.safe_load_all(result.out)
     template = workload["spec"].get("jobTemplate", workload)["spec"]["template"]
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod"}, "spec": template["spec"]}
-    for document in (secret, workload, pod):
+    for document in (secret, settings, workload, pod):
         status, body = api_server.create(document)
         assert status == 201, body
 

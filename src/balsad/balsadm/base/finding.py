@@ -21,6 +21,8 @@ class Finding:
     facts: Mapping[str, object] = field(default_factory=dict)
     """A text `finding.ID.STATE` takes precedence over `finding.ID` if `state` is among the facts, and
     `finding.ID.STATE.VARIANT` over both if `variant` is."""
+    is_risk: bool = False
+    """Whether a plan with this warning can lose, damage or expose data. `--yes` alone does not confirm such a plan."""
     symptoms: tuple[Finding, ...] = ()
     """Other findings that this one explains. They have no symptoms of their own."""
 

@@ -85,7 +85,7 @@ def common_flags() -> list[Flag]:
 
 def change_flags() -> list[Flag]:
     """Flags of every command that changes something: `Context.confirm` reads them."""
-    return [switch("dry-run"), switch("yes")]
+    return [switch("dry-run"), switch("yes"), switch("accept-risk")]
 
 
 def backup_flags() -> list[Flag]:

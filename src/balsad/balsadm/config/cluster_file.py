@@ -17,13 +17,14 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+import stat
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.addresses import address_of
-from balsad.balsadm.base.files import PUBLIC_FILE, is_read_only, make_directory, replace_file
+from balsad.balsadm.base.files import PRIVATE_FILE, is_read_only, make_directory, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, unknown
 from balsad.balsadm.base.redaction import MASK, redact_all
 from balsad.balsadm.config.keys import CLUSTER, FILE, Key, Kind, Named
@@ -323,10 +324,19 @@ def _edit(path: str) -> Iterator[dict[str, Any]]:
     except (toml_edit.EditError, UnicodeEncodeError) as error:
         raise Problem("cluster-file-edit", code=REFUSED, path=path, reason=str(error), changes=changes) from error
     _write_bytes(path, content)
+    make_private_if_secret(path, new.get("clusters", {}).values())
+
+
+def make_private_if_secret(path: str, clusters: Iterable[Mapping[str, Any]]) -> None:
+    """Take a cluster file with secrets from other users. Its owner and group keep their rights. Raises Problem."""
+    if any(without_secrets(settings) != settings for settings in clusters):
+        with os_errors_as("cannot-write", path=path):
+            if (mode := stat.S_IMODE(os.stat(path).st_mode)) & stat.S_IRWXO:
+                os.chmod(path, mode & ~stat.S_IRWXO)
 
 
 def write_file(path: str, text: str, mode: int = 0) -> None:
-    """Replace a file atomically. Without a `mode` it keeps its permissions, or is public if new. Raises Problem."""
+    """Replace a file atomically. Without a `mode` it keeps its permissions, or is private if new. Raises Problem."""
     _write_bytes(path, text.encode(), mode)
 
 
@@ -337,6 +347,6 @@ def _write_bytes(path: str, content: bytes, mode: int = 0) -> None:
     with os_errors_as("cannot-write", code=REFUSED, path=path):
         make_directory(os.path.dirname(path))
         if mode or not os.path.exists(path):
-            replace_file(path, content, mode or PUBLIC_FILE)
+            replace_file(path, content, mode or PRIVATE_FILE)
         else:
             replace_file(path, content, mode=None)

@@ -35,7 +35,7 @@ class ObjectPlan:
     unchecked_count: int
     """The number of objects whose owners are encrypted, or may not be read."""
     unserved: Mapping[bytes, Owner] = field(default_factory=dict)
-    """Those that are written without any owner, and that Kubernetes deletes once it serves this owner's kind."""
+    """Those that lose their owner references, or Kubernetes would delete them once it serves this owner's kind."""
 
     @property
     def is_partial(self) -> bool:

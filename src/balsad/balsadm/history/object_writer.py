@@ -72,7 +72,7 @@ class ObjectWriter:
         self._writer = writer
         self._client = writer.client
         self._layout = plan.layout
-        self._objects = plan.objects
+        self._objects, self._orphans = plan.objects, plan.unserved.keys()
         self._outcome = writer.outcome
         self._skipped: set[bytes] = set()
         self._terminating: set[bytes] = set()
@@ -152,7 +152,8 @@ class ObjectWriter:
         return sorted(dependents_first, key=lambda step: _Turn.of(self._objects[step.key]))
 
     async def _commit(self, steps: Sequence[KeyWrite], *, detached: set[bytes]) -> bool:
-        writes = [step.with_value(without_owners(step.value)) if step.key in detached else step for step in steps]
+        ownerless = detached.union(step.key for step in steps if step.key in self._orphans)
+        writes = [step.with_value(without_owners(step.value)) if step.key in ownerless else step for step in steps]
         guards = [compare(key, "create_revision", "=", revision) for key, revision in self._live_needs(steps).items()]
         if not await self._writer.try_transaction(writes, guards):
             return False

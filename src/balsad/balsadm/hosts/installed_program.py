@@ -73,7 +73,7 @@ def require_not_newer(member: Installation, versions: Sequence[str]) -> None:
 def check_same_series(member: Installation, data_version: str, former_version: str) -> Finding | None:
     """For a member of a new cluster. Raises Problem if it runs, and its program was replaced by a later series.
 
-    A member that is down only gets a warning: its host may have been upgraded or reinstalled on purpose.
+    A member that is down is left to the operator: its host may have been upgraded or reinstalled on purpose.
     """
     host, installed = member.host, require_program(member)
     if installed is None or installed.balsad or installed.series <= series_of(data_version):
@@ -84,7 +84,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
         if member.running is not None:  # its host does not show the program of its process
             require_not_newer(member, [former_version])
         facts = {"host": host.place, "found": installed.version, "version": former_version}
-        return Finding(id="starts-newer-series", about=host.name, remedy="", facts=facts)
+        return Finding(id="starts-newer-series", about=host.name, remedy="", facts=facts, is_risk=True)
     return None
 
 

@@ -27,6 +27,7 @@ UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
 _NAME_THE_MEMBERS: Final = ("recover", "restore", "doctor", "status")
 """For these commands, it is only evidence how the cluster was found."""
+_ACCEPTING: Final = ("--yes", "--accept-risk")
 
 
 class Done(Exception):
@@ -221,6 +222,9 @@ class Context:
         is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
         if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
             raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command or "")
+        if is_automatic and self.output.has_risk and not self.flags.on("accept-risk"):
+            command = self.line.with_arguments(*_ACCEPTING) if self.line else self.repeated(*_ACCEPTING)
+            raise Problem("risk-not-accepted", code=REFUSED).suggest(command)
         if self.flags.on("dry-run"):
             self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done

@@ -65,8 +65,8 @@ def require_own_history(context: Context, draft: Draft, identity: ClusterIdentit
         if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
             refuse_live_history(target, state.catalog, current, cluster, on_wait)
         if is_elsewhere(current, cluster):
-            addresses = ", ".join(current.timeline.addresses)
-            output.find("protect-name-in-use", about=cluster.name, url=redact(target.url), addresses=addresses)
+            facts = {"url": redact(target.url), "addresses": ", ".join(current.timeline.addresses)}
+            output.report(Finding(id="protect-name-in-use", about=cluster.name, remedy="", facts=facts, is_risk=True))
 
 
 def plan_password_file(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:

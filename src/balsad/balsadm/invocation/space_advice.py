@@ -46,7 +46,7 @@ def report_responsible(output: Output, tree: Subtree | None, total: int) -> None
     directory = tree.kind_directory
     is_custom = "." in directory and not directory.startswith(("apiextensions.k8s.io/", "apiregistration.k8s.io/"))
     if (is_custom or directory == "events") and 2 * tree.size > total:
-        command = balsadm("k8s delete", kind_name(directory), "--all", "--dry-run")
+        command = balsadm("k8s delete", kind_name(directory), "--all", "-A", "--dry-run")
         if tree.kubernetes_root != ROOT:
             command = command.with_arguments("--etcd-prefix", tree.kubernetes_root)
         output.show(Report(next_steps=[NextStep.of("space.delete-kind", command, can_wait=True)]))

@@ -61,7 +61,9 @@ class QuotaCheck:
             total = max(status.dbSize, status.dbSizeInUse + growth) + reserve
             if is_full or (quota and total > quota):
                 raise self._refusal(status, quota, needed=growth + reserve, total=total)
-        return [] if members else [Finding(id="quota-unchecked", remedy="", facts={"needed": humanize_bytes(growth)})]
+        if members:
+            return []
+        return [Finding(id="quota-unchecked", remedy="", facts={"needed": humanize_bytes(growth)}, is_risk=True)]
 
     async def _read_members(self) -> list[tuple[StatusResponse, int]]:
         """The status and the quota of each member that reports both."""

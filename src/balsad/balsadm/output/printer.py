@@ -80,6 +80,7 @@ class Output:
         self.code = 0
         self.result: dict[str, object] = {}
         self.findings: list[dict[str, object]] = []
+        self.has_risk = False
         self.retry_command: NextCommand | None = None
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
         self._findings_go_to = ""
@@ -401,6 +402,7 @@ class Output:
     def _record(self, finding: Finding, **more: object) -> None:
         if finding.severity == "error":
             self.code = self.code or FAILED
+        self.has_risk |= finding.is_risk
         remedy = self.advice(finding.remedy)
         otherwise = self.advice(finding.otherwise)
         fields = {"id": finding.id, "severity": finding.severity, "about": finding.about, "facts": finding.facts}

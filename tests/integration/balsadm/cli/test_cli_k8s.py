@@ -382,11 +382,11 @@ def revision(member: Member) -> int:
 @pytest.mark.parametrize(
     ("args", "prefix"),
     [
-        (["pods"], "/registry/pods/"),
+        (["pods", "-A"], "/registry/pods/"),
         (["po", "-n", "other"], "/registry/pods/other/"),
         (["svc", "-A"], "/registry/services/specs/"),
-        (["widget"], "/registry/example.com/widgets/"),
-        (["secrets"], "/registry/secrets/"),
+        (["widget", "-A"], "/registry/example.com/widgets/"),
+        (["secrets", "-A"], "/registry/secrets/"),
     ],
 )
 def test_a_kind_is_deleted_with_a_revision_for_each_object_and_restored(member: Member, args, prefix) -> None:
@@ -409,6 +409,7 @@ def test_a_kind_is_deleted_with_a_revision_for_each_object_and_restored(member: 
     "args",
     [
         ["pods"],
+        ["pods", "--all"],
         ["pods", "lantern-0", "--all"],
         ["", "--all"],
         ["pods", "--all", "-n", ""],

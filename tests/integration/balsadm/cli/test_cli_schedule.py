@@ -80,6 +80,15 @@ def test_the_cron_job_includes_the_cluster_file_and_its_directories() -> None:
     assert job["spec"]["schedule"] == "0 * * * *"
 
 
+def manifests_of(*command: str) -> tuple[dict, dict, dict]:
+    """The Secret, the data of the ConfigMap, and the workload."""
+    secret, printed = (balsadm(*command, "--print", kind) for kind in ("secret", "kubernetes"))
+    assert (secret.code, printed.code) == (0, 0), secret.error + printed.error
+    *others, workload = yaml.safe_load_all(printed.out)
+    settings = next((other["data"] for other in others if other["kind"] == "ConfigMap"), {})
+    return yaml.safe_load(secret.out), settings, workload
+
+
 def rewrite(tmp_path: Path, backup: str, cluster: str = "prod") -> None:
     text = FILE.partition("[clusters.prod.backup]")[0] + f"[clusters.prod.backup]\n{backup}\n"
     (tmp_path / "clusters.toml").write_text(text.replace("clusters.prod", f"clusters.{cluster}"))
@@ -91,15 +100,17 @@ def test_the_pod_has_all_files_and_keys_in_a_secret(tmp_path: Path, monkeypatch:
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     monkeypatch.setenv("AWS_REGION", "eu-west-2")
     rewrite(tmp_path, f'target = "s3://b/x"\nprofile = "ops"\nidentity = "{tmp_path}/key"', "Prod_1")
-    secret, job = yaml.safe_load_all(balsadm("backup", "schedule", "--print", "kubernetes").out)
+    secret, settings, job = manifests_of("backup", "schedule")
     container = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
     data = secret["stringData"]
 
     assert re.fullmatch(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?", job["metadata"]["name"])
     assert (secret["kind"], data["identity"]) == ("Secret", "AGE-SECRET-KEY-1")
     assert data["aws-credentials"] == "[ops]\naws_access_key_id = a\n"
-    assert tomllib.loads(data["clusters.toml"])["clusters"]["Prod_1"]["backup"]["identity"] == "/etc/balsad/identity"
-    variables = {variable["name"]: variable["value"] for variable in container["env"]}
+    assert (
+        tomllib.loads(settings["clusters.toml"])["clusters"]["Prod_1"]["backup"]["identity"] == "/etc/balsad/identity"
+    )
+    variables = {variable["name"]: variable.get("value") for variable in container["env"]}
     assert variables == {"AWS_REGION": "eu-west-2", "AWS_SHARED_CREDENTIALS_FILE": "/etc/balsad/aws-credentials"}
 
 
@@ -110,13 +121,13 @@ def test_secrets_from_the_environment_stay_out_of_readable_files(
         monkeypatch.setenv(name, f"value of {name}")
     rewrite(tmp_path, 'target = "s3://b/x"')
     printed = {kind: balsadm("backup", "schedule", "--print", kind) for kind in ("systemd", "cron", "kubernetes")}
-    secret, job = yaml.safe_load_all(printed["kubernetes"].out)
+    secret = yaml.safe_load(balsadm("backup", "schedule", "--print", "secret").out)
 
-    assert "value of" not in printed["systemd"].out + printed["cron"].out
+    assert "value of" not in printed["systemd"].out + printed["cron"].out + printed["kubernetes"].out
     assert "EnvironmentFile=/etc/balsad/balsad-backup-prod.env\n" in printed["systemd"].out
     assert "will not have AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY" in printed["cron"].error
     assert secret["stringData"]["AWS_SECRET_ACCESS_KEY"] == "value of AWS_SECRET_ACCESS_KEY"
-    assert "value of" not in str(job)
+    assert "--print secret" in printed["kubernetes"].error
 
 
 def test_a_service_that_is_copied_has_the_names_of_its_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -243,12 +254,10 @@ def test_the_cause_is_shown_if_the_timer_has_begun_another_run(systemd: Path, tm
 
 
 def pod_of(*command: str) -> tuple[dict, dict, dict]:
-    """The Secret's data, the spec around the pod template, and the pod spec."""
-    result = balsadm(*command, "--print", "kubernetes")
-    assert result.code == 0, result.error
-    secret, workload = yaml.safe_load_all(result.out)
+    """The data of the Secret and the ConfigMap, the spec around the pod template, and the pod spec."""
+    secret, settings, workload = manifests_of(*command)
     spec = workload["spec"].get("jobTemplate", workload)["spec"]
-    return secret["stringData"], spec, spec["template"]["spec"]
+    return secret["stringData"] | settings, spec, spec["template"]["spec"]
 
 
 @pytest.mark.parametrize(

@@ -472,7 +472,9 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
     before = set(data_dir.glob("member.*"))
     single[0].kill()
 
-    run("recover clean --older-than 0s --yes")
+    run("recover clean --older-than 0s --yes", 3)
+    assert set(data_dir.glob("member.*")) == before
+    run("recover clean --older-than 0s --yes --accept-risk")
 
     assert set(data_dir.glob("member.*")) == before - {earlier}
     assert len(before) == 3

@@ -405,7 +405,7 @@ def test_a_member_that_was_removed_by_hand_is_recovered_at_its_recorded_address(
     run(run("recover member m3", 2, "no-such-member")["next"][0])
 
 
-def test_adding_a_member_warns_of_a_force_new_cluster_that_is_still_set(tmp_path, monkeypatch):
+def test_adding_a_member_is_refused_while_force_new_cluster_is_still_set(tmp_path, monkeypatch):
     with operated(tmp_path, "3.6", monkeypatch, size=2) as cluster:
         survivor, lost = cluster.hosts
         for host in cluster.hosts:
@@ -416,7 +416,9 @@ def test_adding_a_member_warns_of_a_force_new_cluster_that_is_still_set(tmp_path
         survivor.start()
         cluster.wait(survivor)
 
-        findings = run(f"recover member m2 --peer-url {lost.peer_url}")["findings"]
+        refused = run(f"recover member m2 --peer-url {lost.peer_url}", 3, "risk-not-accepted")
+        assert cluster.listed() == ["m1"]
+        findings = run(refused["next"][-1])["findings"]
 
     assert [finding["about"] for finding in findings if finding["id"] == "force-new-cluster-set"] == ["m1"]
 
@@ -440,6 +442,16 @@ def test_an_alarm_after_the_last_step_is_a_failure(single, before):
     before(verification, "verify", raise_alarm)
 
     run("restart", 1, "alarm-remains")
+
+
+def test_yes_alone_does_not_rebuild_from_a_source_with_a_corrupt_alarm(single):
+    request = json.dumps({"action": "ACTIVATE", "memberID": 1, "alarm": "CORRUPT"}).encode()
+    build_opener(ProxyHandler({})).open(f"{single[0].client_url}/v3/maintenance/alarm", request).close()
+
+    refused = run("recover reset --from m1", 3, "risk-not-accepted")
+
+    assert "source-corrupt" in [finding["id"] for finding in refused["findings"]]
+    assert not list(single[0].data_dir.glob("member.*"))
 
 
 def test_a_database_that_stays_almost_full_is_a_failure(single):

@@ -224,9 +224,10 @@ def test_the_operator_must_choose_among_members_with_different_keys(
         wait_for(lambda: "CORRUPT" in balsadm("-w", "json", "status").json["result"].get("alarms", ()))
 
         refused = balsadm("recover", "reset", "--yes")
-        done = balsadm("recover", "reset", "--from", right.name, "--yes")
+        unaccepted = balsadm("recover", "reset", "--from", right.name, "--yes")
+        done = balsadm("recover", "reset", "--from", right.name, "--yes", "--accept-risk")
 
-        assert (refused.code, done.code) == (3, 0), refused.error + done.error + cluster.logs()
+        assert (refused.code, unaccepted.code, done.code) == (3, 3, 0), refused.error + done.error + cluster.logs()
         assert "the alarm is cleared" in done.out
         assert balsadm("get", "load/key").out.strip() == "honest"
         assert len(cluster.hashes()) == 1

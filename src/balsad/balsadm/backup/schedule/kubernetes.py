@@ -61,14 +61,15 @@ _HEADER: Final = """\
 
 
 class Manifests:
-    """`secret` names an existing Secret; without it, the workload comes with its own. Raises Problem."""
+    """`secret` names an existing Secret. Unless `is_separate`, the workload comes with its own. Raises Problem."""
 
-    def __init__(self, job: Job, statefulset: StatefulSet | None = None, secret: str = "") -> None:
+    def __init__(self, job: Job, statefulset: StatefulSet | None, secret: str, *, is_separate: bool) -> None:
         if not job.target_url:
             raise Problem("schedule-no-target", code=USAGE, name=job.cluster.name)
         if secret and not re.fullmatch(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", secret):
             raise Problem("secret-name", code=USAGE, name=secret)
-        self._job, self._statefulset, self._is_secret_separate = job, statefulset, bool(secret)
+        self._job, self._statefulset, self._is_secret_separate = job, statefulset, is_separate
+        self._is_secret_named = bool(secret)
         self._name = re.sub(r"[^a-z0-9]+", "-", job.name.lower())[:_NAME_CHARS_MAX].strip("-")
         self._secret = secret or self._name
         self._namespace = statefulset.namespace if statefulset else "kube-system"
@@ -85,11 +86,13 @@ class Manifests:
         ).arguments
         self._variables = self._plain_variables()
         settings = self._settings()
-        is_public = bool(secret) and without_secrets(settings) == settings
+        has_secret_settings = without_secrets(settings) != settings
+        self.has_credentials = bool(self._files or job.requirements.secrets or has_secret_settings)
+        is_public = is_separate and not has_secret_settings
         (self._config_map if is_public else self._files)[_CLUSTER_FILE] = toml_of(job.cluster.name, settings)
 
     def workload(self) -> str:
-        """The YAML for `kubectl apply`. With an existing Secret, it contains nothing secret."""
+        """The YAML for `kubectl apply`."""
         pod, header = self._pod(), _HEADER
         if self._job.kind is JobKind.BACKUP:
             documents = [self._object("batch/v1", "CronJob", spec=_cron_job(self._job, pod))]
@@ -224,7 +227,7 @@ class Manifests:
     def _secret_variables(self) -> list[str]:
         """An existing Secret has the credentials that this shell may lack."""
         names = list(self._job.requirements.secrets)
-        if self._is_secret_separate:
+        if self._is_secret_named:
             needed = (name for store in self._job.stores for name in credential_variables(store))
             names += [name for name in needed if all(name != kind.token_variable for kind in KINDS)]
         return list(dict.fromkeys(names))
@@ -278,6 +281,12 @@ class Manifests:
                 volumes.append({"name": name, "emptyDir": {}})
                 mounts.append({"name": name, "mountPath": path})
         return {**pod, "containers": [container], "volumes": volumes}
+
+
+def make_manifests(job: Job, statefulset: StatefulSet | None, secret: str) -> Manifests:
+    """The workload never comes with credentials: those are in a separate Secret. Raises Problem."""
+    separate = Manifests(job, statefulset, secret, is_separate=True)
+    return separate if secret or separate.has_credentials else Manifests(job, statefulset, "", is_separate=False)
 
 
 def _on_control_plane() -> dict[str, Any]:

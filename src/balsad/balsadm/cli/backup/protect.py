@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 import socket
-import stat
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -98,6 +97,7 @@ def run(context: Context) -> None:
         output.say("protect.unchanged", name=cluster.name)
 
     observed = install_guard(context, draft, policies, installation, publications)
+    cluster_file.make_private_if_secret(path, [cluster.settings])
     if sheet.is_needed:
         sheet.apply()
     with suppress(Problem):
@@ -118,7 +118,6 @@ def run(context: Context) -> None:
         key_file=first.text("identity"),
         v2_member=next((manifest.member.name for manifest in manifests if manifest.left_out), ""),
         has_channels=has_channels,
-        has_public_secrets=_has_public_secrets(cluster),
         partners=[record.host for record in partners],
         second_guard=second_guard_command(cluster) if has_other_hosts else "",
         findings=[*_old_keys(draft, identity, policies), *_guards_left_behind(draft), *findings, *_other_jobs(cluster)],
@@ -334,9 +333,3 @@ def _other_jobs(cluster: KnownCluster) -> Iterator[Finding]:
         if installed.job.kind is not JobKind.GUARD:
             remedy = installed.installer.with_arguments("--remove")
             yield Finding(id="protect-other-job", about=installed.unit, severity="info", remedy=remedy)
-
-
-def _has_public_secrets(cluster: KnownCluster) -> bool:
-    guard_table = cluster.settings.get("guard", {})
-    secrets = [guard_table.get("heartbeat"), *(own.get("webhook") for own in guard_table.get("notify", {}).values())]
-    return any(secrets) and bool(os.stat(cluster.path).st_mode & stat.S_IROTH)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.output.report import Detail, Headline, Item, NextStep, Report, Table
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.texts import Note
@@ -38,7 +37,6 @@ class Protection:
     v2_member: str = ""
     """A member that has keys of the v2 API, if any."""
     has_channels: bool = False
-    has_public_secrets: bool = False
     partners: Sequence[str] = ()
     """The other hosts with a working guard."""
     second_guard: str = ""
@@ -91,8 +89,6 @@ def unprotected(protection: Protection) -> Iterator[Finding]:
         yield Finding(id="protect-keeps-all", remedy=balsadm("protect", "--keep-daily", "14", "--keep-weekly", "8"))
     if not protection.has_channels:
         yield Finding(id="protect-no-alerts", remedy=balsadm("guard test"), facts={"name": protection.name, **file})
-    if protection.has_public_secrets:
-        yield Finding(id="protect-public-secrets", remedy=command_line("chmod", "600", file["path"]), facts=file)
     if standby := [target.url for target in targets if target.is_standby]:
         yield Finding(id="protect-standby", severity="info", remedy="", facts={"url": ", ".join(standby)})
     elif protection.second_guard and not protection.partners:

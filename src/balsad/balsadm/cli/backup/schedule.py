@@ -148,9 +148,12 @@ def _saving(job: Job, **settings: str) -> Job:
 
 
 def _print_manifests(context: Context, job: Job, format: str) -> None:
-    from balsad.balsadm.backup.schedule.kubernetes import Manifests
+    from balsad.balsadm.backup.schedule.kubernetes import make_manifests
 
-    manifests = Manifests(job, context.session.connection.statefulset, context.flags.text("secret"))
+    secret = context.flags.text("secret")
+    manifests = make_manifests(job, context.session.connection.statefulset, secret)
+    if format == "kubernetes" and manifests.has_credentials and not secret:
+        context.output.note("schedule.needs-secret")
     context.output.line((manifests.secret() if format == "secret" else manifests.workload()).rstrip())
     for warning in manifests.warnings():
         context.output.note(warning.text_id, **warning.facts)

@@ -52,6 +52,7 @@ from balsad.balsadm.operations.k8s_objects import (
     survey_objects,
     write_objects,
 )
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.client import delete_request
 from balsad.client.messages import DeleteRangeRequest, KeyValue
 
@@ -111,6 +112,9 @@ def _delete_kind(context: Context, kind: str) -> None:
         output.result.update(deleted=0, remaining=0)
         explain_empty_result(context, LiveState(session.client, revision), namespace)
         return
+    if not namespace and not context.flags.on("all-namespaces") and _is_namespaced(context, prefix):
+        problem = Problem("k8s-which-namespace", code=USAGE, kind=name)
+        raise problem.suggest(context.repeated("-n", "NAMESPACE"), context.repeated("-A"))
     output.say("k8s.all-in" if namespace else "k8s.all", kind=name, namespace=namespace, count=count)
     output.say("k8s.all-warning")
     _confirm(context, count, count)
@@ -137,6 +141,13 @@ def _directory_of_kind(context: Context, kind: str, revision: int) -> str:
     if len(names) > 1:
         raise Problem("k8s-several-kinds", code=USAGE, kind=kind, kinds=", ".join(sorted(names)))
     return next(iter(directories), "")
+
+
+def _is_namespaced(context: Context, prefix: bytes) -> bool:
+    with needs(prefix):
+        request = context.session.client.kv.get(prefix, prefix=True, keys_only=True, limit=1, timeout=CALL_S)
+        keys = [kv.key.decode(errors="replace") for kv in context.session.call(request).kvs]
+    return any(directory_of(key, root_of(context))[1] for key in keys)
 
 
 def _count(context: Context, prefix: bytes) -> int:
@@ -196,7 +207,8 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
         output.result["deleted"] = deleted_count
         if deleted_count:
             output.say("k8s.deleted", count=deleted_count)
-        output.say("rollback.undo", command=output.advice(balsadm("k8s undo", copy)))
+        output.show(Report(next_steps=[NextStep.of("rollback.undo", balsadm("k8s undo", copy))]))
+        output.show_next_steps()
 
 
 def choose(context: Context, state: State) -> Chosen:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal, refuse_second
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
@@ -15,6 +16,7 @@ from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import launcher, make_runner, start
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -32,6 +34,7 @@ from balsad.balsadm.survey.member_search.member_hosts import (
     list_members,
 )
 from balsad.balsadm.survey.table.actions import Abandon, RecoverMember, RecoverSpace, Resume
+from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.base.go.sizes import humanize_bytes
 
 
@@ -114,6 +117,8 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
     if not old:
         context.output.say("clean.all-new", age=age)
         return
+    if not _serves_its_data(context):
+        context.output.report(Finding(id="old-data-may-be-needed", remedy=RECOVER, is_risk=True))
     context.confirm([context.text("step.clean", count=len(old), size=total)])
     action = removal(old)
     # An operation may have been interrupted during the prompt. Taking over its locks would prevent its resumption.
@@ -122,6 +127,15 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
     on_all(action.hosts, lambda host: HostLock(host, owner).refuse_marked())
     run_action(context.session, action, interrupted)
     context.output.say("clean.done", size=total)
+
+
+def _serves_its_data(context: Context) -> bool:
+    """Otherwise the old data may be all that is left."""
+    try:
+        members = context.session.probe()
+    except Problem:
+        return False
+    return cluster_health(members).has_quorum and context.session.setback is None
 
 
 def _leftovers(context: Context, member: KnownMember | MemberHost, owner: Owner) -> list[Leftover]:

@@ -20,7 +20,8 @@ def check_disks(host: MemberHost, intent: Intent) -> Finding | None:
     if intent.is_manual or not host.data_dir:
         return None
     if reason := require_mounted(host).unchecked:
-        return Finding(id="mounts-unchecked", about=host.name, remedy="", facts={"host": host.place, "reason": reason})
+        facts = {"host": host.place, "reason": reason}
+        return Finding(id="mounts-unchecked", about=host.name, remedy="", facts=facts, is_risk=True)
     return None
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
@@ -113,21 +114,7 @@ def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStat
 
 def take_baseline(cluster: ClusterClient, connection: Connection, output: Reporter, intent: Intent) -> Baseline:
     members = [] if intent.is_new_cluster else cluster.probe_if_up()
-    changed = {host.name for host in intent.hosts}
-    others = [
-        member
-        for member in members
-        # Waiting for the host of a member that is down would delay its repair.
-        if member.health not in (Health.DOWN, Health.UNSTARTED) and member.member.ID not in intent.removed
-        if member.name not in changed and not intent.is_manual
-    ]
-
-    def inspect(member: MemberStatus) -> Installation:
-        return inspect_installation(known_member(member), connection.host_settings(member.name))
-
-    installations = on_all(others, inspect)
-    if intent.joined and not intent.installed:  # `member add` has said so in its plan
-        report_forced_members(output, installations)
+    installations = _inspect_others(connection, members, intent)
     inspected = [found.host for found in installations if found.host.data_dir and found.problem is None]
     # The operation does not change these hosts, so it does not depend on access to them.
     if skipped := [found.name for found in installations if found.host not in inspected]:
@@ -147,12 +134,35 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Report
     )
 
 
+def _inspect_others(connection: Connection, members: Sequence[MemberStatus], intent: Intent) -> list[Installation]:
+    changed = {host.name for host in intent.hosts}
+    others = [
+        member
+        for member in members
+        # Waiting for the host of a member that is down would delay its repair.
+        if member.health not in (Health.DOWN, Health.UNSTARTED) and member.member.ID not in intent.removed
+        if member.name not in changed and not intent.is_manual
+    ]
+
+    def inspect(member: MemberStatus) -> Installation:
+        return inspect_installation(known_member(member), connection.host_settings(member.name))
+
+    return on_all(others, inspect)
+
+
+def check_other_members(cluster: ClusterClient, connection: Connection, output: Reporter, intent: Intent) -> None:
+    """Report what, on the hosts that do not change, would undo the operation."""
+    if intent.joined and not intent.installed and not intent.is_new_cluster:  # `member add` says so itself
+        report_forced_members(output, _inspect_others(connection, cluster.probe_if_up(), intent))
+
+
 def report_forced_members(output: Reporter, members: Iterable[Installation]) -> None:
     """For an operation that adds a member. A repair by hand with --force-new-cluster often leaves that setting."""
     for member in filter(forces_new_cluster, members):
         remedy = balsadm("restart", member.name, "--unset", "force-new-cluster")
         is_editable = member.next_start is not None and member.next_start.settings is not None
-        output.find("force-new-cluster-set", about=member.name, remedy=remedy if is_editable else "")
+        finding = Finding(id="force-new-cluster-set", about=member.name, remedy=remedy, is_risk=True)
+        output.report(finding if is_editable else replace(finding, remedy=""))
 
 
 def known_member(status: MemberStatus) -> KnownMember:

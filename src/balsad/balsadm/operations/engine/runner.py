@@ -58,7 +58,7 @@ from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import Owner
-from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
+from balsad.balsadm.operations.engine.intent import Baseline, Intent, check_other_members, take_baseline
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.rebuild_progress import record_membership
 from balsad.balsadm.operations.engine.removal import describe_removals
@@ -163,7 +163,8 @@ class Runner:
         cluster_lock.await_free_lease()
         began = time.monotonic()
         with surveying_once(self.host_surveys), self.output.findings_as("cost"):
-            operation = plan()
+            if (operation := plan()) is not None:
+                check_other_members(cluster, self.session.connection, self.output, operation.intent())
         is_slow = time.monotonic() - began > _SLOW_PLAN_S
         if operation is None:
             self.output.show_plan(())

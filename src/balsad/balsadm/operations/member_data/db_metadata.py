@@ -12,6 +12,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
 from balsad.balsadm.survey.member_files.member_list import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
+from balsad.client.messages import ALARM_CORRUPT
 from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_file import open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets
@@ -29,6 +30,11 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
         raise Problem("does-not-restore", code=REFUSED, member=path, reason=str(error)) from error
     members = tuple(member for member in stored.members if member.name)
     return Membership(index=stored.index, members=members, source=path), [old for old in stored.zombies if old.name]
+
+
+def has_corrupt_alarm(path: str, disk: Disk | None = None) -> bool:
+    with open_view(path, disk) as view:
+        return any(alarm == ALARM_CORRUPT for _, alarm in schema.read_alarms(FileBuckets("", view)))
 
 
 def storage_version(path: str, disk: Disk | None = None) -> str:

@@ -224,7 +224,8 @@ def _plan_settings(
             changes["initial-cluster"] = addresses.initial_cluster(cluster)
         client_urls = addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or "")
         if server.peer_urls[0].startswith("https:") and host.peer_urls[0].startswith("http:"):
-            output.find("peer-tls-dropped", about=host.name, url=host.peer_urls[0])
+            facts = {"url": host.peer_urls[0]}
+            output.report(Finding(id="peer-tls-dropped", about=host.name, remedy="", facts=facts, is_risk=True))
         if member.installer.reverts_settings:
             output.find("installer-reverts", about=host.name, installer=member.installer.value)
         return MemberChange(host=host, files=settings.edit(changes)), NewUrls(peer=host.peer_urls, client=client_urls)

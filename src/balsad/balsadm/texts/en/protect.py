@@ -92,7 +92,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-guard-forgotten": "The guard on {about} has stopped reporting, and is no longer expected.",
     "finding.protect-old-key.expires": "Backups in {url} that need the earlier key {recipients}: {count}, from {first} to {last}. Keep that key until {until}, when they have expired.",
     "finding.protect-old-key.stays": "Backups in {url} that need the earlier key {recipients}: {count}, from {first} to {last}. The retention rules never remove all of them, so keep that key.",
-    "finding.protect-public-secrets": "{path} contains a webhook or heartbeat URL, and every user of this machine can read it.",
     "problem.protect-key-in-the-way": "{path} is an ssh key, and a new key would overwrite it. Move it to another name, and keep it for the earlier backups.",
     "problem.policy-outdated": "The backup settings on {host} are older than the policy that {other} has stored in {url} (changed: {settings}). Until `{next}` has run on {host}, its guard stands by and it removes no backups.",
     "problem.policy-changed": "Another `{next}` has just changed the policy in {url}. Run this command again to see its changes.",

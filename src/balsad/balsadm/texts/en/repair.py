@@ -133,6 +133,8 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.snapshot": "Restore the keys, leases and users of {backup}:",
     "finding.v2-left": "{about} also has v2 API keys, which the result lacks. To read them, run etcd --enable-v2 --force-new-cluster on a copy of {path}.",
     "finding.source-was-corrupt": "The source had a CORRUPT alarm, so its keys may be wrong. All members now have these keys, and the alarm is cleared. ¶Compare them with a backup:",
+    "finding.source-corrupt": "The source has a CORRUPT alarm, so its keys may be wrong. All members would get these keys. If another member or a backup is more trustworthy, name that one.",
+    "finding.old-data-may-be-needed": "The cluster is down or has lost data, so these files may be the only copy. ¶Unless the repair needs their disk space, repair the cluster first:",
     "rebuild.tail": "Restored from {member}, including {count} log entries above its commit index.",
     "rebuild.done": "{name} is serving again.",
     "rebuild.serves-alone": "{name} accepts writes again since {time}. They are only on the disk of {member} until a second member has joined.",

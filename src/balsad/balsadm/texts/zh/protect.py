@@ -92,7 +92,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-guard-forgotten": "{about} 上的 guard 已不再报告状态，今后不再等待它。",
     "finding.protect-old-key.expires": "{url} 中有 {count} 个备份（从 {first} 到 {last}）需要以前的密钥 {recipients}。请保留该密钥至 {until}，届时这些备份已过期。",
     "finding.protect-old-key.stays": "{url} 中有 {count} 个备份（从 {first} 到 {last}）需要以前的密钥 {recipients}。保留策略不会将它们全部删除，因此请一直保留该密钥。",
-    "finding.protect-public-secrets": "{path} 中含有 webhook 或心跳 URL，而本机所有用户都能读取该文件。",
     "problem.protect-key-in-the-way": "{path} 是 ssh 密钥，新密钥会覆盖它。请将它改名，并为以前的备份保留它。",
     "problem.policy-outdated": "{host} 上的备份设置比 {other} 存储在 {url} 中的策略旧（已更改：{settings}）。在 {host} 上运行 `{next}` 之前，它的 guard 会暂停工作，也不会删除任何备份。",
     "problem.policy-changed": "另一个 `{next}` 刚刚更改了 {url} 中的策略。请再次运行此命令以查看其更改。",

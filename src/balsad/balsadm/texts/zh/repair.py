@@ -133,6 +133,8 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.snapshot": "恢复键、租约和用户（数据源：{backup}）：",
     "finding.v2-left": "{about} 还有 v2 API 的键，结果中不包含它们。要读取这些键，请在 {path} 的副本上运行 etcd --enable-v2 --force-new-cluster。",
     "finding.source-was-corrupt": "数据源带有 CORRUPT 告警，其中的键可能有误。所有成员现在都使用这些键，告警已清除。¶请与备份对比：",
+    "finding.source-corrupt": "数据源带有 CORRUPT 告警，其中的键可能有误。所有成员都会得到这些键。如果其他成员或备份更可信，请改为指定它。",
+    "finding.old-data-may-be-needed": "集群已停止服务或丢失了数据，这些文件可能是仅存的副本。¶除非修复需要它们占用的磁盘空间，请先修复集群：",
     "rebuild.tail": "已从 {member} 恢复，包括其提交索引之后的 {count} 条日志。",
     "rebuild.done": "{name} 已恢复服务。",
     "rebuild.serves-alone": "{name} 已于 {time} 恢复写入。在第二个成员加入之前，这些写入只在 {member} 的磁盘上。",

@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Protocol
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -136,6 +137,8 @@ class RebuildPlanner:
             return self._layout.check_again(self._first_plan, self.found)
         plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
         self._first_plan = self._layout.complete(plan, self.found)
+        if plan.was_corrupt:
+            self.output.report(Finding(id="source-corrupt", remedy="", is_risk=True))
         if self.snapshot is not None:
             self.output.add_cost(*advice_before_restore(self._first_plan.control_planes))
         return self._first_plan

@@ -31,9 +31,9 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
-from balsad.balsadm.operations.member_data.db_metadata import storage_version
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.file import SourceFile, make_from_file
+from balsad.balsadm.operations.rebuild.sources.interface import with_db_described
 from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, SNAPSHOT, apply_whole_log
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -80,12 +80,10 @@ class CopiedSurvivor(Survivor):
                 raise
             raise SurvivorDamagedError(str(problem.facts["reason"]).replace(f"{copy_dir}/", "")) from problem
 
-        data_version = storage_version(self._journal.path(SNAPSHOT))
-        if is_unchanged:
-            self.plan = replace(applied, stages_first=True)
-        else:
+        plan = replace(applied, stages_first=True) if is_unchanged else self.plan
+        self.plan = with_db_described(plan, self._journal.path(SNAPSHOT))
+        if not is_unchanged:
             self._discard_copy()  # it may mix two states, without any damage that shows
-        self.plan = replace(self.plan, data_version=data_version)
 
     def _discard_copy(self) -> None:
         shutil.rmtree(self._journal.path(COPY), ignore_errors=True)
@@ -109,7 +107,7 @@ class CopiedSurvivor(Survivor):
             path = os.path.join(scratch, "db")
             save_snapshot(self._work.cluster, sender, path)
             verify_source(path, sender.name)
-            self.plan = replace(self.plan, data_version=storage_version(path))
+            self.plan = with_db_described(self.plan, path)
             if keep_as is not None:
                 os.replace(path, keep_as)
 

@@ -36,7 +36,7 @@ from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.work_files import is_whole_archive
 from balsad.balsadm.operations.member_data.archives import NEW_DB, write_archives
-from balsad.balsadm.operations.member_data.db_metadata import cluster_series, storage_version
+from balsad.balsadm.operations.member_data.db_metadata import cluster_series, has_corrupt_alarm, storage_version
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.v2_data import KEPT_V2, V2Comparison, record_kept
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -237,4 +237,9 @@ def with_source_described(
         mark = read_mark(view, is_partial=is_partial, salvaged_from=salvaged_from)
         if (series := cluster_series(view)) is not None:
             plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
-    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(path, disk))
+    return with_db_described(replace(plan, source_mark=mark, source_digest=""), path, disk)
+
+
+def with_db_described(plan: ClusterPlan, path: str, disk: Disk | None = None) -> ClusterPlan:
+    """Record what any state of the source's db shows, also one that the new data is not made from."""
+    return replace(plan, data_version=storage_version(path, disk), was_corrupt=has_corrupt_alarm(path, disk))
