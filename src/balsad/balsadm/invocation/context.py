@@ -224,7 +224,7 @@ class Context:
             raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command or "")
         if is_automatic and self.output.has_risk and not self.flags.on("accept-risk"):
             command = self.line.with_arguments(*_ACCEPTING) if self.line else self.repeated(*_ACCEPTING)
-            raise Problem("risk-not-accepted", code=REFUSED).suggest(command)
+            raise Problem("risk-not-accepted", code=REFUSED, command=command).suggest(command)
         if self.flags.on("dry-run"):
             self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done

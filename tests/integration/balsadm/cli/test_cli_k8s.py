@@ -428,6 +428,10 @@ def test_an_unclear_deletion_of_a_kind_is_refused(member: Member, args) -> None:
     assert revision(member) == before
 
 
+def test_a_deletion_prints_the_command_that_undoes_it(member: Member) -> None:
+    assert k8s(member, "delete", "pods", "--all", "-n", "other", "--yes").out.count(" k8s undo ") == 1
+
+
 def stored(kind: str, name: str, **spec: object) -> bytes:
     metadata = {"name": name, "namespace": "harbour", "uid": "1"}
     return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec}).encode()

@@ -10,7 +10,6 @@ import pytest
 from balsad.balsadm.history import deletion_log, key_writer, object_writer
 from balsad.balsadm.history.object_writer import ObjectWriter
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.k8s.links import read_links
 from balsad.client.kv import KV
 from balsad.client.loops import sleep
 from balsad.client.messages import Permission
@@ -287,7 +286,7 @@ def test_an_object_needs_only_an_owner_that_kubernetes_can_look_up(site, monkeyp
     owners = [finding["facts"]["owner"] for finding in output["findings"] if finding["id"] == "owner-not-served"]
     assert owners == (["Redis.example.com db"] if key == SECRET and is_restored else [])
     if is_restored:
-        assert bool(read_links(site.values()[key]).owners) == (key != SECRET)
+        assert ("ownerReferences" in str(site.values()[key])) == (key != SECRET)
 
 
 def test_the_undo_of_a_definition_prints_the_commands_for_what_its_resources_owned(site):

@@ -472,7 +472,7 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
     before = set(data_dir.glob("member.*"))
     single[0].kill()
 
-    run("recover clean --older-than 0s --yes", 3)
+    run("recover clean --older-than 0s --yes", 3, "risk-not-accepted")
     assert set(data_dir.glob("member.*")) == before
     run("recover clean --older-than 0s --yes --accept-risk")
 

@@ -113,8 +113,8 @@ def _delete_kind(context: Context, kind: str) -> None:
         explain_empty_result(context, LiveState(session.client, revision), namespace)
         return
     if not namespace and not context.flags.on("all-namespaces") and _is_namespaced(context, prefix):
-        problem = Problem("k8s-which-namespace", code=USAGE, kind=name)
-        raise problem.suggest(context.repeated("-n", "NAMESPACE"), context.repeated("-A"))
+        command = context.repeated("-A")
+        raise Problem("k8s-which-namespace", code=USAGE, kind=name, command=command).suggest(command)
     output.say("k8s.all-in" if namespace else "k8s.all", kind=name, namespace=namespace, count=count)
     output.say("k8s.all-warning")
     _confirm(context, count, count)

@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.then-space": "The database keeps its size until you run: {command}",
     "finding.objects-remain": "Objects of the kind {about} were created or changed during the deletion, and remain: {count}. Stop the client that writes them, and run the command again.",
     "problem.k8s-all-namespaces": "--all-namespaces requires --all, and cannot be combined with -n. Nothing was changed.",
-    "problem.k8s-which-namespace": "{kind} are in namespaces, so --all needs -n NAMESPACE, or -A for all of them. Nothing was changed.",
+    "problem.k8s-which-namespace": "{kind} are in namespaces, so --all needs -n NAMESPACE or -A. Nothing was changed. ¶To delete them in all namespaces: {command}",
     "problem.k8s-all-unsupported": "--all cannot be used for namespaces, for CustomResourceDefinitions, or with --finalizers-only. Name one object instead. Nothing was changed.",
     "problem.k8s-several-kinds": "{kind} matches several kinds. Name one of them: {kinds}",
     "k8s.waits": "waits for {finalizers}",

@@ -38,7 +38,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-unencrypted": "The backups are not encrypted: anyone who can read a target can read all keys and values.",
     "finding.protect-no-identity": "The secret key is not on this machine, so backups are tested only before they are encrypted.",
     "finding.protect-keeps-all": "No retention is set, so full backups are never removed and the target will fill up.",
-    "finding.protect-no-alerts": "No alert is sent if backups or the cluster fail. Add a `webhook` or `command` under [clusters.{name}.guard.notify.NAME] in {path}. A webhook's URL is a secret, so give that file mode 600. ¶Then run:",
+    "finding.protect-no-alerts": "No alert is sent if backups or the cluster fail. Add a `webhook` or `command` under [clusters.{name}.guard.notify.NAME] in {path}. ¶Then run:",
     "finding.protect-standby": "Another process stores the changes in {url}, and this guard takes over if it fails.",
     "finding.protect-one-guard": "Backups stop if this machine fails. On a second member's host, with the target's credentials, run:\n  {command}",
     "finding.protect-other-job": "{about} also takes backups, on the schedule with which it was installed. The guard does not need it. ¶To remove it:",

@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.then-space": "运行以下命令后数据库才会缩小：{command}",
     "finding.objects-remain": "删除期间有 {about} 的对象被创建或修改，仍剩 {count} 个。请停止写入它们的客户端，然后重新运行。",
     "problem.k8s-all-namespaces": "--all-namespaces 需要 --all，且不能与 -n 同时使用。未做任何更改。",
-    "problem.k8s-which-namespace": "{kind} 属于命名空间，因此 --all 需要 -n NAMESPACE，或用 -A 表示所有命名空间。未做任何更改。",
+    "problem.k8s-which-namespace": "{kind} 属于命名空间，因此 --all 需要 -n NAMESPACE 或 -A。未做任何更改。¶要在所有命名空间中删除：{command}",
     "problem.k8s-all-unsupported": "--all 不能用于命名空间或 CustomResourceDefinition，也不能与 --finalizers-only 同时使用。请指定单个对象。未做任何更改。",
     "problem.k8s-several-kinds": "{kind} 匹配多个资源类型，请指定其中一个：{kinds}",
     "k8s.waits": "等待 {finalizers}",

@@ -38,7 +38,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-unencrypted": "备份未加密：任何能读取备份目标的人都能读取所有键和值。",
     "finding.protect-no-identity": "私钥不在本机上，因此备份只在加密前接受测试。",
     "finding.protect-keeps-all": "未设置保留策略，全量备份永远不会被删除，备份目标终将写满。",
-    "finding.protect-no-alerts": "备份或集群出现故障时不会发送告警。请在 {path} 的 [clusters.{name}.guard.notify.NAME] 下添加 `webhook` 或 `command`。webhook 的 URL 是机密，因此请把该文件的权限设为 600。¶然后运行：",
+    "finding.protect-no-alerts": "备份或集群出现故障时不会发送告警。请在 {path} 的 [clusters.{name}.guard.notify.NAME] 下添加 `webhook` 或 `command`。¶然后运行：",
     "finding.protect-standby": "另一个进程正在向 {url} 存储变更；它出现故障时，本 guard 会接管。",
     "finding.protect-one-guard": "本机故障时备份会停止。请在另一个成员的主机上，使用备份目标的凭据运行：\n  {command}",
     "finding.protect-other-job": "{about} 也在按安装时的计划做备份。guard 不需要它。¶删除方法：",
