@@ -1,8 +1,8 @@
-"""Paged reads from a member that limits the size of its responses."""
+"""Paged reads: each response has a bounded size, and the member's work grows linearly with the number of keys."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final
 
 from balsad.client.client import Client
@@ -14,6 +14,11 @@ from balsad.errors import Code
 FIRST_PAGE_KEYS: Final = 16
 PAGE_BYTES: Final = 8 << 20
 PAGE_KEYS_MAX: Final = 4096
+_KEYS_ONLY_PAGE_KEYS: Final = 10_000
+COUNTED_KEYS_MAX: Final = 20_000
+"""A range with more keys is read in parts."""
+_PART_LEVELS: Final = 6
+_NO_END: Final = b"\0"
 
 
 def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page_bytes: int = PAGE_BYTES) -> int:
@@ -23,6 +28,13 @@ def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page
     """
     largest = max((len(kv.key) + len(kv.value) for kv in page), default=1)
     return max(1, min(2 * page_keys, keys_max, page_bytes // largest))
+
+
+def common_start(keys: Sequence[bytes]) -> bytes:
+    """The longest prefix that all of these keys have."""
+    first, last = min(keys), max(keys)
+    size = next((at for at, (a, b) in enumerate(zip(first, last, strict=False)) if a != b), min(len(first), len(last)))
+    return first[:size]
 
 
 def is_too_large(error: Exception) -> bool:
@@ -38,13 +50,20 @@ async def get_page(
     *,
     revision: int = 0,
     serializable: bool = False,
+    keys_only: bool = False,
     timeout_s: float | None = None,
 ) -> RangeResponse:
-    """At most `limit` keys with their values; fewer if the member refuses that many. Raises RequestError."""
+    """At most `limit` keys; fewer if the member refuses that many. Raises RequestError."""
     while True:
         try:
             return await client.kv.get(
-                start, end, limit=limit, revision=revision, serializable=serializable, timeout=timeout_s
+                start,
+                end,
+                limit=limit,
+                revision=revision,
+                serializable=serializable,
+                keys_only=keys_only,
+                timeout=timeout_s,
             )
         except RpcError as error:
             if limit == 1 or not is_too_large(error):
@@ -53,19 +72,85 @@ async def get_page(
 
 
 class PrefixScan:
-    """The keys below a prefix, in pages. It has no fixed revision, so a compaction does not end it."""
+    """The keys below a prefix, in order and in pages: `async for page in PrefixScan(client, b"/app/", 30.0)`.
 
-    def __init__(self, client: Client, prefix: bytes, timeout_s: float) -> None:
-        self.has_more = True
+    For each page, etcd counts all keys up to the end of the requested range, which would make the scan quadratic. So a
+    large range is read in nested parts. After a page from `/k/1200` to `/k/1250`, the next requests end at `/k/13`,
+    then at `/k/2`, and then at the end of the prefix.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        prefix: bytes,
+        timeout_s: float | None,
+        *,
+        revision: int | None = None,
+        serializable: bool = False,
+        keys_only: bool = False,
+        page_keys_max: int = PAGE_KEYS_MAX,
+        page_bytes: int = PAGE_BYTES,
+    ) -> None:
+        """`revision` 0 is that of the first page. With None each page is current, so a compaction ends no scan."""
+        self.revision = revision
         self._client, self._timeout_s = client, timeout_s
-        self._start, self._end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
-        self._limit = FIRST_PAGE_KEYS
+        self._serializable, self._keys_only = serializable, keys_only
+        self._page_keys_max = _KEYS_ONLY_PAGE_KEYS if keys_only else page_keys_max
+        self._page_bytes = page_bytes
+        self._limit = _KEYS_ONLY_PAGE_KEYS if keys_only else FIRST_PAGE_KEYS
+        self._start = prefix or b"\0"
+        self._ends = [prefix_end(prefix) if prefix else _NO_END]
+        """The ends of the nested parts, the nearest last."""
 
-    async def next_page(self) -> list[KeyValue]:
-        """Raises RequestError."""
-        page = await get_page(self._client, self._start, self._end, self._limit, timeout_s=self._timeout_s)
-        self.has_more = page.more
-        if page.more:
-            self._start = page.kvs[-1].key + b"\0"
-            self._limit = next_page_keys(self._limit, page.kvs, PAGE_KEYS_MAX)
-        return list(page.kvs)
+    @property
+    def has_more(self) -> bool:
+        return bool(self._ends)
+
+    async def __aiter__(self) -> AsyncIterator[Sequence[KeyValue]]:
+        while page := await self.next_page():
+            yield page
+
+    async def next_page(self) -> Sequence[KeyValue]:
+        """Empty only at the end. Raises RequestError."""
+        while self._ends:
+            page = await get_page(
+                self._client,
+                self._start,
+                self._ends[-1],
+                self._limit,
+                revision=self.revision or 0,
+                serializable=self._serializable,
+                keys_only=self._keys_only,
+                timeout_s=self._timeout_s,
+            )
+            if self.revision == 0:
+                self.revision = page.header.revision
+            if not page.more:
+                self._start = self._ends.pop()
+            else:
+                self._start = page.kvs[-1].key + b"\0"
+                self._limit = next_page_keys(self._limit, page.kvs, self._page_keys_max, self._page_bytes)
+                if page.count > COUNTED_KEYS_MAX:
+                    self._divide(common_start([page.kvs[0].key, page.kvs[-1].key]))
+            if page.kvs:
+                return page.kvs
+        return ()
+
+    def _divide(self, shared: bytes) -> None:
+        """Add the ends of the longest prefixes of `shared`, with which all keys of the last page begin."""
+        for length in range(max(1, len(shared) - _PART_LEVELS + 1), len(shared) + 1):
+            end, outer = prefix_end(shared[:length]), self._ends[-1]
+            if end != _NO_END and self._start < end and (outer == _NO_END or end < outer):
+                self._ends.append(end)
+
+
+async def read_mod_revisions(
+    client: Client, prefix: bytes, timeout_s: float, *, revision: int | None = None, serializable: bool = False
+) -> dict[bytes, int]:
+    """The keys below a prefix, each with the revision of its last write. Raises RequestError."""
+    revisions: dict[bytes, int] = {}
+    async for page in PrefixScan(
+        client, prefix, timeout_s, revision=revision, serializable=serializable, keys_only=True
+    ):
+        revisions.update((kv.key, kv.mod_revision) for kv in page)
+    return revisions

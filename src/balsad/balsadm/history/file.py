@@ -16,9 +16,10 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.data_dir import refuse_running
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.history.state import Deletion, Version, common_start, merge_deletions
+from balsad.balsadm.history.state import Deletion, Version, merge_deletions
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue

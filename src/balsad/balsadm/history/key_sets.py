@@ -10,7 +10,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
+from balsad.balsadm.cluster.paging import PrefixScan
 from balsad.balsadm.history.comparison import KeySet, Past, pack_entry
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
@@ -110,20 +110,20 @@ async def _read_uncompacted(client: Client, revision: int, *, serializable: bool
 
 async def _read_pages(client: Client, revision: int, *, serializable: bool) -> KeySet:
     entries: dict[bytes, bytes] = {}
-    limit = FIRST_PAGE_KEYS
     size_bytes = (await client.maintenance.status(timeout=CALL_S)).dbSizeInUse
+    scan = PrefixScan(
+        client,
+        b"",
+        CALL_S,
+        revision=revision,
+        serializable=serializable,
+        page_keys_max=_PAGE_KEYS_MAX,
+        page_bytes=_PAGE_BYTES,
+    )
     with stage("progress.member-keys", size_bytes) as advance:
-        page = await get_page(
-            client, b"\0", b"\0", limit, revision=revision, serializable=serializable, timeout_s=CALL_S
-        )
-        revision = revision or page.header.revision
-        while True:
-            for kv in page.kvs:
+        async for page in scan:
+            for kv in page:
                 entries[kv.key] = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
-            advance(sum(len(kv.key) + len(kv.value) for kv in page.kvs))
-            if not page.more:
-                return KeySet(revision, entries)
-            start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX, _PAGE_BYTES)
-            page = await get_page(
-                client, start, b"\0", limit, revision=revision, serializable=serializable, timeout_s=CALL_S
-            )
+            advance(sum(len(kv.key) + len(kv.value) for kv in page))
+    assert scan.revision is not None
+    return KeySet(scan.revision, entries)

@@ -22,6 +22,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, Problem
 from balsad.balsadm.cluster.paging import is_too_large
 from balsad.balsadm.history.live import CALL_S, TXN_OPS, LiveState, first_revision
+from balsad.balsadm.output.progress import Advance
 from balsad.client import Client, compare, put_request
 from balsad.client.errors import RpcError, is_passing
 from balsad.client.loops import sleep
@@ -113,6 +114,8 @@ class KeyWriter:
     def __init__(self, client: Client) -> None:
         self.client = client
         self.outcome = Outcome()
+        self.advance: Advance = int
+        """Receives the size of each transaction that has succeeded."""
         self.is_stopping = False
         """Set it, also in a signal handler, to end the writes once the running transactions have responded."""
 
@@ -189,6 +192,7 @@ class KeyWriter:
         if revision is not None:
             self.outcome.written.update(keys)
             self.outcome.revisions.append(revision)
+            self.advance(sum(step.size for step in batch))
         self.outcome.unconfirmed.difference_update(keys)
 
     async def _send(self, batch: Sequence[KeyWrite], conditions: Sequence[Compare]) -> int | None:

@@ -13,18 +13,20 @@ from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cluster.paging import get_page, is_too_large
+from balsad.balsadm.cluster.paging import get_page, is_too_large, read_mod_revisions
 from balsad.balsadm.history.state import Deletion, Version, merge_deletions
 from balsad.client import Client, get_request, prefix_end
 from balsad.client.messages import KeyValue, RangeRequest, RangeResponse
 from balsad.errors import CompactedError, NoSpaceError, PermissionDeniedError, RequestError, TooManyOpsError
 
-PAGE_KEYS: Final = 10_000
 CALL_S: Final = 30.0
 TXN_OPS: Final = 128
 """A server's default limit; batches shrink if a server accepts fewer."""
 PROBES: Final = 512
 """The number of revisions that are probed for an earlier generation of a key."""
+_COUNTS_MIN: Final = 16
+COUNTED_KEYS_MAX: Final = 1_000_000
+"""Beyond _COUNTS_MIN revisions, the search for deletions counts this many keys: about 0.3 s of etcd's CPU time."""
 
 
 class LiveState:
@@ -64,16 +66,7 @@ class LiveState:
         return state
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
-        start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
-        found: dict[bytes, int] = {}
-        while True:
-            page = await self._client.kv.get(
-                start, end, limit=PAGE_KEYS, revision=self.revision, keys_only=True, timeout=CALL_S
-            )
-            found.update((kv.key, kv.mod_revision) for kv in page.kvs)
-            if not page.more:
-                return found
-            start = page.kvs[-1].key + b"\0"
+        return await read_mod_revisions(self._client, prefix, CALL_S, revision=self.revision)
 
     async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
         found, left = await self._neighbours(keys) if len(keys) > self._ops else ({}, keys)
@@ -179,6 +172,7 @@ class LiveState:
     async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
         """The newest places where the number of keys fell. Keys that were soon created again may be missed."""
         start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
+        present = await self._client.kv.get(start, end, limit=1, revision=self.revision, keys_only=True, timeout=CALL_S)
         counts: dict[int, int] = {}
 
         async def count(revision: int) -> int:
@@ -193,25 +187,47 @@ class LiveState:
                 low, high = (low, middle) if await count(middle) < bound else (middle, high)
             return high
 
+        # Each count goes through all keys of the prefix, so a larger prefix is probed at fewer revisions.
+        oldest = await first_revision(self._client, start, self.revision)
+        before_recreation = [kv.create_revision - 1 for kv in present.kvs if kv.create_revision > oldest]
+        for revision in (*before_recreation, *_coarse_to_fine(oldest, self.revision)):
+            await count(revision)
+            if len(counts) >= _COUNTS_MIN and len(counts) * max(counts.values()) > COUNTED_KEYS_MAX:
+                break
+
         found: list[Deletion] = []
-        probes = _probe_revisions(await first_revision(self._client, start, self.revision), self.revision)
-        for high, low in pairwise(sorted(probes, reverse=True)):
-            if (before := await count(low)) > (after := await count(high)):
+        for high, low in pairwise(sorted(counts, reverse=True)):
+            if (before := counts[low]) > (after := counts[high]):
                 first = await first_below(before, low, high)
-                last = await first_below(after + 1, first - 1, high)
+                last = first if counts[first] <= after else await first_below(after + 1, first, high)
                 found = merge_deletions([*found, Deletion(first, last, counts[first - 1] - counts[last])])
             if len(found) > limit:
                 break
         return found[:limit]
 
 
+def _coarse_to_fine(first: int, last: int) -> list[int]:
+    """The revisions of `_probe_revisions`, in an order in which any number of the first ones cover the whole range."""
+    near, spread = _near_revisions(first, last), _spread_revisions(first, last)
+    ordered = [first, last]
+    for power in range(PROBES.bit_length(), -1, -1):
+        ordered += near[:: 1 << max(0, power - 7)] + spread[:: 1 << power]
+    return list(dict.fromkeys(ordered))
+
+
 def _probe_revisions(first: int, last: int) -> list[int]:
     """Revisions at which to probe for a key: densely near the last one, then across the whole range."""
     if last < first:
         return []
-    near = [last - (1 << power) + 1 for power in range((last - first + 1).bit_length())]
-    step = max(1, (last - first) // PROBES)
-    return list(dict.fromkeys([first, *near, *range(last, first, -step)]))
+    return list(dict.fromkeys([first, *_near_revisions(first, last), *_spread_revisions(first, last)]))
+
+
+def _near_revisions(first: int, last: int) -> list[int]:
+    return [last - (1 << power) + 1 for power in range((last - first + 1).bit_length())]
+
+
+def _spread_revisions(first: int, last: int) -> list[int]:
+    return list(range(last, first, -max(1, (last - first) // PROBES)))
 
 
 def _between(low: int, high: int, count: int) -> list[int]:

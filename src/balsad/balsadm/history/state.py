@@ -59,13 +59,6 @@ def shown_key(key: bytes) -> str:
     return visible(key.decode(errors="surrogateescape"))
 
 
-def common_start(keys: Sequence[bytes]) -> bytes:
-    """The longest prefix that all of these keys have."""
-    first, last = min(keys), max(keys)
-    size = next((at for at, (a, b) in enumerate(zip(first, last, strict=False)) if a != b), min(len(first), len(last)))
-    return first[:size]
-
-
 class State(Protocol):
     """All keys at one revision."""
 

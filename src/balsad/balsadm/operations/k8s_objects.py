@@ -70,7 +70,7 @@ def scan_pages(session: ClusterSession, prefix: bytes, count: int) -> Iterator[l
     """At most the confirmed number of objects: a client may create them faster than they are deleted."""
     scan = PrefixScan(session.client, prefix, CALL_S)
     while scan.has_more and count:
-        page = session.call(scan.next_page())[:count]
+        page = list(session.call(scan.next_page())[:count])
         count -= len(page)
         yield page
 

@@ -24,6 +24,7 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
 from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.key_groups import name_keys
@@ -36,11 +37,12 @@ from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.object_writer import ObjectWriter
 from balsad.balsadm.history.rollback import Plan, plan_rollback
-from balsad.balsadm.history.state import common_start, shown_key
+from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.history.verified_state import VerifiedState
 from balsad.balsadm.k8s.links import Owner
 from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
 from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader
+from balsad.balsadm.output.progress import stage
 from balsad.balsadm.output.terminal import visible
 from balsad.client import Client
 
@@ -288,14 +290,17 @@ class OldKeys:
         self._revision_before = (await LiveState.at(self._client, next(iter(self._held_steps or self._sizes)))).revision
         await selection.before_writing()
 
-        for keys in self._key_pages(is_object=False):
-            await self._write_plain(keys)
-            await selection.after_page(writer, keys)
         object_writer = ObjectWriter(writer, self.objects)
-        await object_writer.write(self._load)
-        for keys in self._key_pages(is_object=True):
-            await selection.after_page(writer, keys)
-        self.outcome.changed += await writer.write_singly(self._deleted_objects())
+        total_bytes = sum(self._sizes.values()) + sum(step.size for step in self._held_steps.values())
+        with stage("progress.write-keys", total_bytes) as writer.advance:
+            for keys in self._key_pages(is_object=False):
+                await self._write_plain(keys)
+                await selection.after_page(writer, keys)
+            await object_writer.write(self._load)
+            for keys in self._key_pages(is_object=True):
+                await selection.after_page(writer, keys)
+            self.outcome.changed += await writer.write_singly(self._deleted_objects())
+        writer.advance = int
 
         await selection.after_writing()
         await object_writer.verify()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from balsad.balsadm.history.live import PAGE_KEYS
+from balsad.balsadm.cluster.paging import read_mod_revisions
 from balsad.balsadm.history.state import Version
 from balsad.balsadm.ui.layout import notice
 from balsad.balsadm.ui.listing import RESPONSE_S
 from balsad.balsadm.ui.markup import join
 from balsad.balsadm.ui.visit import Opened, Page, Visit
-from balsad.client import Client, prefix_end
+from balsad.client import Client
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import KeyValue
 from balsad.errors import NoLeaderError, RequestError, RequestTimedOutError
@@ -26,16 +26,7 @@ class UnconfirmedState:
         self._client = client
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
-        start, end = (prefix, prefix_end(prefix)) if prefix else (b"\0", b"\0")
-        revisions: dict[bytes, int] = {}
-        while True:
-            page = await self._client.kv.get(
-                start, end, limit=PAGE_KEYS, keys_only=True, serializable=True, timeout=RESPONSE_S
-            )
-            revisions.update((kv.key, kv.mod_revision) for kv in page.kvs)
-            if not page.more:
-                return revisions
-            start = page.kvs[-1].key + b"\0"
+        return await read_mod_revisions(self._client, prefix, RESPONSE_S, serializable=True)
 
     async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
         kvs: dict[bytes, KeyValue] = {}

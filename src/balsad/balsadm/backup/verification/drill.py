@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from balsad.client import Client
     from balsad.server.env.protocols import Disk
 
-PAGE_KEYS: Final = 2000
 PREFIXES_MAX: Final = 2000
 NO_CHECKSUM: Final = "the snapshot does not end with its sha256 checksum"
 _STEPS: Final = 200
@@ -259,15 +258,11 @@ def _disable_auth(disk: Disk, path: str) -> None:
 
 
 async def _read_all(client: Client, count: int) -> None:
-    from balsad.balsadm.cluster.paging import get_page
+    from balsad.balsadm.cluster.paging import PrefixScan
 
-    key, seen = _EVERYTHING, 0
-    while True:
-        page = await get_page(client, key, _EVERYTHING, PAGE_KEYS)
-        seen += len(page.kvs)
-        if not page.more:
-            break
-        key = page.kvs[-1].key + b"\0"
+    seen = 0
+    async for page in PrefixScan(client, b"", None):
+        seen += len(page)
     if seen != count:
         raise ValueError(f"{count} keys are counted, {seen} can be read")
 

@@ -10,9 +10,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, ObjectsNotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import shown
+from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
 from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
-from balsad.balsadm.history.state import State, common_start
+from balsad.balsadm.history.state import State
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.k8s.compressed import UnreadableValueError

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
+from balsad.balsadm.cluster.paging import PrefixScan
 from balsad.balsadm.output.progress import Advance, stage
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.client.client import Client
@@ -170,13 +170,12 @@ def _hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: i
 
 async def read_digest(client: Client, revision: int, advance: Advance = int) -> str:
     """A hash of all keys with their values, revisions and leases. Raises CompactedError."""
-    total, key, more, limit = 0, b"\0", True, FIRST_PAGE_KEYS
-    while more:
-        page = await get_page(client, key, b"\0", limit, revision=revision, serializable=True, timeout_s=LONG_S)
-        total += sum(map(_key_digest, page.kvs))
-        advance(sum(len(kv.key) + len(kv.value) for kv in page.kvs))
-        more, limit = page.more, next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX, _PAGE_BYTES)
-        key = page.kvs[-1].key + b"\0" if page.kvs else key
+    total = 0
+    async for page in PrefixScan(
+        client, b"", LONG_S, revision=revision, serializable=True, page_keys_max=_PAGE_KEYS_MAX, page_bytes=_PAGE_BYTES
+    ):
+        total += sum(map(_key_digest, page))
+        advance(sum(len(kv.key) + len(kv.value) for kv in page))
     return f"{total:x}"
 
 

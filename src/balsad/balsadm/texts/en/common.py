@@ -122,6 +122,7 @@ TEXTS: Final[dict[str, str]] = {
     "progress.read-back": "Reading the backup back",
     "progress.source-keys": "Reading the keys of the source",
     "progress.member-keys": "Reading the keys of the member",
+    "progress.write-keys": "Writing the keys",
     "progress.size-known": "{label}: {done} of {total}, {rate}/s, {remaining} left",
     "progress.size-unknown": "{label}: {done}, {rate}/s",
     "problem.unknown-command": "Unknown command `{word}` for `{path}`. List the commands with: {path} --help",

@@ -122,6 +122,7 @@ TEXTS: Final[dict[str, str]] = {
     "progress.read-back": "正在回读备份",
     "progress.source-keys": "正在读取数据源的键",
     "progress.member-keys": "正在读取成员的键",
+    "progress.write-keys": "正在写入键",
     "progress.size-known": "{label}：{done} / {total}，{rate}/s，剩余 {remaining}",
     "progress.size-unknown": "{label}：{done}，{rate}/s",
     "problem.unknown-command": "`{path}` 没有 `{word}` 命令。查看命令列表：{path} --help",
