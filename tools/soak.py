@@ -107,6 +107,9 @@ PARTS: Final = (
             "tests/integration/balsadm/operations/test_interop_lost_work_files.py",
         )),
         ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 18, ("tests/e2e/operator",)),
+        ("patroni", "restores under Patroni with a lagging standby; needs PostgreSQL", 20, (
+            "tests/integration/balsadm/history/test_interop_patroni.py",
+        )),
         ("balsadm", "repairs, backups and guards with real processes", 10, ("tests/integration/balsadm",)),
         ("other", "the server, the clients, the packages and the simulator", 24, ("tests",)),
     ),

@@ -24,6 +24,17 @@ def test_the_sample_is_read_and_written(tmp_path):
     assert json.loads((tmp_path / HOLDERS).read_text()) == json.loads(SAMPLE.read_text())
 
 
+def test_the_sample_with_keys_of_patroni_is_read_and_written(tmp_path):
+    journal, sample = Journal(str(tmp_path)), SAMPLE.with_name("holders-patroni.json")
+    kept = KeptHolders(1798896771.5, [], {b"/pg/leader": 41, b"/pg/sync": 0})
+    shutil.copy(sample, tmp_path / HOLDERS)
+    assert KeptHolders.load(journal) == kept
+
+    kept.save(journal)
+
+    assert json.loads((tmp_path / HOLDERS).read_text()) == json.loads(sample.read_text())
+
+
 def test_an_earlier_release_has_no_file_and_an_empty_one_is_unknown(tmp_path):
     assert KeptHolders.load(Journal(str(tmp_path))) == KeptHolders(None, ())
     (tmp_path / HOLDERS).touch()

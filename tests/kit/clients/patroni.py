@@ -80,7 +80,7 @@ def enable_passwords(endpoint: str) -> tuple[str, str]:
 class Node:
     """One Patroni process and its PostgreSQL."""
 
-    def __init__(self, directory: Path, name: str, etcd: dict[str, object], programs: Path) -> None:
+    def __init__(self, directory: Path, name: str, etcd: dict[str, object], programs: Path, settings: dict) -> None:
         self.name = name
         self._directory = directory
         self._api, self._port = HeldPort(), HeldPort()
@@ -94,7 +94,7 @@ class Node:
             "etcd3": etcd,
             "restapi": {"listen": api, "connect_address": api},
             "watchdog": {"mode": "off"},
-            "bootstrap": {"dcs": {**_SETTINGS, "postgresql": {"use_pg_rewind": True}}, "initdb": ["no-sync"]},
+            "bootstrap": {"dcs": {**settings, "postgresql": {"use_pg_rewind": True}}, "initdb": ["no-sync"]},
             "postgresql": {
                 "listen": address,
                 "connect_address": address,
@@ -161,6 +161,15 @@ class Node:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
 
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Meanwhile, Patroni does not respond. PostgreSQL keeps running."""
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
+
     @property
     def is_primary(self) -> bool:
         return self.query("select pg_is_in_recovery()") == [(False,)]
@@ -170,7 +179,7 @@ class Node:
 
 
 class Patroni:
-    """Two nodes, with asynchronous replication."""
+    """A primary and a standby."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
@@ -202,7 +211,7 @@ class Patroni:
     def stop_replication(self) -> None:
         """From now on, the standby lags."""
         primary = self.primary()
-        assert primary.query("alter role replicator nologin") is not None
+        assert primary.query("set synchronous_commit = local; alter role replicator nologin") is not None
         disconnect = "select pg_terminate_backend(pid) from pg_stat_replication"
         self.until(lambda: primary.query(disconnect) == [], "the standby is disconnected")
 
@@ -263,8 +272,11 @@ class RowLoad:
 
 
 @contextlib.contextmanager
-def patroni(endpoints: Sequence[str], login: tuple[str, str] | None = None) -> Iterator[Patroni]:
-    """A primary with the empty table `rows`, and a standby. `endpoints` are etcd's client URLs, without TLS."""
+def patroni(endpoints: Sequence[str], login: tuple[str, str] | None = None, **settings: object) -> Iterator[Patroni]:
+    """A primary with the empty table `rows`, and a standby. `endpoints` are etcd's client URLs, without TLS.
+
+    `settings` are added to Patroni's dynamic configuration.
+    """
     programs = _postgres_programs()
     etcd: dict[str, object] = {"hosts": [url.removeprefix("http://") for url in endpoints]}
     if login is not None:
@@ -274,7 +286,9 @@ def patroni(endpoints: Sequence[str], login: tuple[str, str] | None = None) -> I
         if os.geteuid() == 0:
             account = pwd.getpwnam("nobody")
             os.chown(directory, account.pw_uid, account.pw_gid)
-        service = Patroni([Node(Path(directory), name, etcd, programs) for name in ("db1", "db2")])
+        service = Patroni(
+            [Node(Path(directory), name, etcd, programs, _SETTINGS | settings) for name in ("db1", "db2")]
+        )
         for node in service.nodes:
             running.callback(node.kill)
             node.start()

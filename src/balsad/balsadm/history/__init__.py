@@ -13,6 +13,7 @@
     rollback.py       the writes that undo differences; `key_writer.py` sends them, guarded by revisions
     verified_state.py `VerifiedState`: a state that may be written to a cluster, and its time
     lease_rule.py     which keys with leases may go back in time; `bulk_deletions.py` finds the unreleased ones
+    patroni.py        which of Patroni's keys may
     usage.py          space by prefix; `descent.py` finds the prefix that is responsible
     copies.py         copies of keys that a command is about to delete
     objects.py        Kubernetes objects by key; `kinds.py` resolves the names of their kinds

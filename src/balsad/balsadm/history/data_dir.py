@@ -42,14 +42,20 @@ def refuse_special_files(path: str) -> None:
 def refuse_running(path: str) -> None:
     """Raises Problem if an etcd has the data dir open: its files would change while they are read."""
     refuse_special_files(path)
+    if is_running(path):
+        raise Problem("runs-on-it", code=REFUSED, path=path)
+
+
+def is_running(path: str) -> bool:
     db = os.path.join(member_dir(path) or path, "snap", "db")
     if not os.path.isfile(db):
-        return
+        return False
     with open(db, "rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Problem("runs-on-it", code=REFUSED, path=path) from None
+            return True
+    return False
 
 
 def log_ahead(path: str) -> int | None:
@@ -68,13 +74,11 @@ def log_ahead(path: str) -> int | None:
         return None
 
 
-def log_beside(db_file: str) -> tuple[str, int]:
-    """For a db file within a data dir: the member directory, and the number of changes that only its WAL has."""
-    snap, name = os.path.split(os.path.abspath(db_file))
-    member = os.path.dirname(snap)
-    if (os.path.basename(snap), name) != ("snap", "db"):
-        return member, 0
-    return member, log_ahead(member) or 0
+def member_around(db_file: str) -> str | None:
+    """The member directory of a file named `snap/db`, if that has a WAL, which may have later writes."""
+    path = Path(os.path.abspath(db_file))
+    has_log = path.parts[-2:] == ("snap", "db") and path.is_file() and any(path.parent.parent.glob("wal/*.wal"))
+    return str(path.parent.parent) if has_log else None
 
 
 @contextmanager

@@ -58,7 +58,7 @@ class LeaseCheck:
         self.held: set[bytes] = set()
         """The keys that have another holder now."""
         self.run_out: set[bytes] = set()
-        """The keys whose lease exists, but would have run out without renewal."""
+        """The keys whose lease exists, but that may be released locks."""
         self.unnoticed: set[bytes] = set()
         """The keys that are left out, while their old holders still renew a lease that lacks them."""
         self.returning: set[bytes] = set()
@@ -103,7 +103,9 @@ class LeaseCheck:
     def _judge(self, change: Difference, is_deleted_by_mistake: bool = False) -> LeaseVerdict:
         old, present = holder_of(change.old), holder_of(change.new)
         ttl_s = self._leases.ttls.get(old.lease) if old else None
-        return judge_lease(old, present, ttl_s=ttl_s, age_s=self._age_s, is_deleted_by_mistake=is_deleted_by_mistake)
+        return judge_lease(
+            change.key, old, present, ttl_s=ttl_s, age_s=self._age_s, is_deleted_by_mistake=is_deleted_by_mistake
+        )
 
     def _permits(self, change: Difference, verdict: LeaseVerdict) -> bool:
         """Record the verdict. A key whose lease is gone cannot get it back, which `plan_rollback` reports."""
@@ -111,7 +113,7 @@ class LeaseCheck:
         is_renewed = old is not None and old.lease in self.live and (present is None or present.lease != old.lease)
         if verdict is LeaseVerdict.OTHER_HOLDER:
             self.held.add(change.key)
-        elif verdict is LeaseVerdict.RUN_OUT and is_renewed:
+        elif verdict.may_be_released and is_renewed:
             self.run_out.add(change.key)
         else:
             if verdict.is_returning:

@@ -5,8 +5,9 @@ database without an election, however far it lags. But a process notices only th
 key: a service whose registration is left out stays unregistered. So, for a key that had a lease:
 
     the cluster has it with the same lease and create revision    SAME_HOLDER    it goes back
-    the cluster has it with another lease or create revision      OTHER_HOLDER   it is left out
+    the cluster has it with another lease or create revision      OTHER_HOLDER   the present key stays
     its lease lives, and it was deleted with those of others      NOT_RELEASED   it goes back, and the plan says so
+    its name ends in its lease's ID, as in etcd's own locks       RELEASED       it is left out
     without renewal, its lease would have run out                 RUN_OUT        it is left out
     its lease is longer, as for sessions or caches                OUTLASTS       it goes back, and the plan says so
 
@@ -36,12 +37,18 @@ class LeaseVerdict(Enum):
     SAME_HOLDER = auto()
     OTHER_HOLDER = auto()
     NOT_RELEASED = auto()
+    RELEASED = auto()
     RUN_OUT = auto()
     OUTLASTS = auto()
 
     @property
     def is_left_out(self) -> bool:
-        return self in (LeaseVerdict.OTHER_HOLDER, LeaseVerdict.RUN_OUT)
+        return self is LeaseVerdict.OTHER_HOLDER or self.may_be_released
+
+    @property
+    def may_be_released(self) -> bool:
+        """Whether the key is left out although no other holder has it."""
+        return self in (LeaseVerdict.RELEASED, LeaseVerdict.RUN_OUT)
 
     @property
     def is_returning(self) -> bool:
@@ -54,8 +61,19 @@ def holder_of(kv: KeyValue | None) -> Holder | None:
     return Holder(kv.lease, kv.create_revision) if kv is not None and kv.lease else None
 
 
+def is_lock_of(key: bytes, lease: int) -> bool:
+    """Whether a key is named like a session's entry in one of etcd's mutexes or elections."""
+    return key.endswith(b"/%x" % lease)
+
+
 def judge_lease(
-    old: Holder | None, present: Holder | None, *, ttl_s: int | None, age_s: float, is_deleted_by_mistake: bool = False
+    key: bytes,
+    old: Holder | None,
+    present: Holder | None,
+    *,
+    ttl_s: int | None,
+    age_s: float,
+    is_deleted_by_mistake: bool = False,
 ) -> LeaseVerdict:
     """Judge a key that had the holder `old` in a state that is `age_s` old.
 
@@ -69,7 +87,9 @@ def judge_lease(
         return LeaseVerdict.RUN_OUT
     if is_deleted_by_mistake:
         return LeaseVerdict.NOT_RELEASED
-    return LeaseVerdict.RUN_OUT if ttl_s <= age_s else LeaseVerdict.OUTLASTS
+    if ttl_s <= age_s:
+        return LeaseVerdict.RUN_OUT
+    return LeaseVerdict.RELEASED if old is not None and is_lock_of(key, old.lease) else LeaseVerdict.OUTLASTS
 
 
 def age_since(time_s: float | None) -> float:

@@ -42,7 +42,15 @@ from balsad.balsadm.base.problem import (
     UserWanted,
 )
 from balsad.balsadm.base.times import parse_past_time
-from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead, member_dir, readable_part, refuse_running
+from balsad.balsadm.history.data_dir import (
+    db_of_data_dir,
+    is_running,
+    log_ahead,
+    member_around,
+    member_dir,
+    readable_part,
+    refuse_running,
+)
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.kinds import DEFINITIONS
 from balsad.balsadm.history.live import LiveState, first_revision
@@ -56,7 +64,6 @@ from balsad.balsadm.history.sources import (
     advising,
     from_backups,
     names_source,
-    report_log_beside,
     request_for,
     snapshot_file,
     time_of_path,
@@ -194,11 +201,12 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
     path, revision = _split(when.removeprefix(FILE))
     if not path:
         raise Problem("when", code=USAGE, text=when)
-    defect, given_path = None, path
+    defect, given_path, is_db_named = None, path, False
     if not os.path.isdir(path):
         check_hash(path, path)
-        report_log_beside(sources, path)
-    elif member_dir(path) is not None:
+        if (member := member_around(path)) is not None and not is_running(member):
+            path, is_db_named = member, True
+    if os.path.isdir(path) and member_dir(path) is not None:
         refuse_running(path)
         if (count := log_ahead(path)) != 0:
             try:
@@ -207,7 +215,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
                     sources.output.add_note("past.log-applied", count=count)
             except Problem as problem:
                 sources.output.add_note("past.log-ahead", path=path)
-                defect = problem
+                defect = None if is_db_named else problem  # naming the file accepts a damaged log
                 if isinstance(problem, DoesNotRestore):
                     path = files.enter_context(readable_part(path))
     state = files.enter_context(closing(FileState(path, revision)))

@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, TypeVar
@@ -26,7 +26,6 @@ from balsad.balsadm.backup.members.continuity import compare_cluster, has_diverg
 from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.restore_points.by_time import last_seen_ms
 from balsad.balsadm.backup.restore_points.outcomes import (
-    Evidence,
     ExactPoint,
     Refusal,
     Request,
@@ -35,19 +34,28 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 )
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.targets import BACKUP_NAME
-from balsad.balsadm.base.problem import USAGE, BackupDamaged, BackupMissing, DirectoryMissing, Problem
+from balsad.balsadm.base.problem import USAGE, BackupDamaged, BackupMissing, DirectoryMissing, DoesNotRestore, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
+from balsad.balsadm.history.data_dir import (
+    data_dir_of,
+    db_of_data_dir,
+    is_running,
+    log_ahead,
+    member_around,
+    member_dir,
+    readable_part,
+)
 from balsad.balsadm.history.file import FileState, db_path, reading
 from balsad.balsadm.history.lease_rule import time_of_file
 from balsad.balsadm.history.reporting import describe_point, record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
 from balsad.balsadm.history.target_choice import from_best_target
+from balsad.balsadm.history.v2_keys import V2State, read_v2, stored_v2
 from balsad.balsadm.output.reporter import Reporter
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
@@ -358,6 +366,12 @@ class OpenedSource:
     point: ExactPoint | None = None
     time_s: float | None = None
     """When its state was current, at the latest; None if that is not known."""
+    stored_v2: V2State = field(default_factory=V2State)
+    """The keys of the v2 API in a backup. They are read only together with its users."""
+
+    def read_v2(self) -> V2State:
+        """The keys of the v2 API in a backup or a data dir. Raises OSError."""
+        return read_v2(data_dir) if (data_dir := data_dir_of(self.path)) else self.stored_v2
 
     def open_state(self) -> FileState:
         """Raises Problem."""
@@ -369,33 +383,39 @@ class OpenedSource:
 @contextmanager
 def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[str]:
     """The path of `opened_source`."""
-    with opened_source(sources, name, when, needs_users=needs_users) as source:
+    with opened_source(sources, name, when, needs_users=needs_users, is_restored=False) as source:
         yield source.path
 
 
 @contextmanager
-def opened_source(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[OpenedSource]:
+def opened_source(
+    sources: Sources, name: str, when: str = "", *, needs_users: bool = True, is_restored: bool = True
+) -> Iterator[OpenedSource]:
     """A db file: the named one, that of a stopped member's data dir, or a restore point. Raises Problem.
 
-    Its checksum has been verified. `when` is a time or a revision.
+    Its checksum has been verified. `when` is a time or a revision. Without `is_restored`, it is only examined.
     """
     given, name = name, name.removeprefix("file:").removeprefix("backup:")
     sources.output.result["backup"] = name
     stored = stored_snapshot(sources.backups, given)
     if stored is None and not is_file(given):
-        with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as source:
+        wanted = Request(needs_users=needs_users, needs_all_targets=is_restored)
+        with advising(sources, given), _restore_point(sources, name, when, wanted) as source:
             yield source
     elif when or sources.backups.timeline:
         raise Problem("at-of-file", code=USAGE, path=name)
     elif stored is not None:
         sources.output.result["backup"] = stored.url
-        with local_file(stored, sources.output) as file, _checked_file(sources, file) as path:
+        with local_file(stored, sources.output) as file, _checked_file(file) as path:
             yield OpenedSource(path, stored.url, stored.url, time_s=time_of_file(stored.item.modified or time.time()))
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
             yield OpenedSource(path, name, name, time_s=time_of_path(name))
+    elif (member := member_around(name)) is not None and (not is_running(member) or log_ahead(member)):
+        with _with_log(sources, member, name) as path:
+            yield OpenedSource(path, name, name, time_s=time_of_path(member))
     else:
-        with _checked_file(sources, name) as path:
+        with _checked_file(name) as path:
             yield OpenedSource(path, name, name, time_s=time_of_path(name))
 
 
@@ -429,31 +449,37 @@ def is_file(given: str) -> bool:
 
 
 @contextmanager
-def _checked_file(sources: Sources, name: str) -> Iterator[str]:
+def _checked_file(name: str) -> Iterator[str]:
     file = db_path(name)
     with opened_snapshot(file) as path:
         with reading(name):
             open_db(real_env().disk, path).close()
         if path == file:  # an unpacked one has been checked
             check_hash(path, name)
-        report_log_beside(sources, name)
         yield path
 
 
-def report_log_beside(sources: Sources, db_file: str) -> None:
-    """Warn if a db file was picked out of a data dir whose WAL has later writes."""
-    member, count = log_beside(db_file)
-    if count:
-        sources.output.add_note("past.log-left-out", count=count, path=member)
+@contextmanager
+def _with_log(sources: Sources, member: str, name: str) -> Iterator[str]:
+    """A member's db file, which the user has named, with all writes that can be read from the WAL beside it."""
+    with ExitStack() as files:
+        try:
+            path = files.enter_context(db_of_data_dir(member, name))
+        except DoesNotRestore:
+            path = files.enter_context(readable_part(member))
+            sources.output.find("log-not-applied", about=name)
+        yield path
 
 
 @contextmanager
-def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool) -> Iterator[OpenedSource]:
+def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> Iterator[OpenedSource]:
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
     targets = load_targets(sources.backups, name, scope=RESTORABLE if when else _LAST_DAY)
-    request = replace(request_for(sources, name), needs_users=needs_users)
+    request = replace(
+        request_for(sources, name), needs_users=wanted.needs_users, needs_all_targets=wanted.needs_all_targets
+    )
     if when.isdecimal():
         if not int(when):
             raise Problem("no-chain", revision=0, advice="")
@@ -477,6 +503,8 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
         description = describe_point(output, own, point)
         if sources.backups.for_copy() is not None:
             description = output.text("restore.source-target", source=description, url=redact(source.history.url))
-        for url in targets.problems if point.evidence is Evidence.END else ():
-            description = output.text("restore.source-unread", source=description, url=url)
-        yield OpenedSource(path, point.chain.base.name, description, point, source.last_current_s(point, own))
+        v2 = None
+        if own.needs_users and (v2 := stored_v2(source.archive, point, own, source.sources.backups.identities())):
+            description = output.text("restore.source-v2", source=description, time=time_text(v2.time_ms))
+        time_s = source.last_current_s(point, own)
+        yield OpenedSource(path, point.chain.base.name, description, point, time_s, v2.state if v2 else V2State())

@@ -1,7 +1,7 @@
 """Which backup target serves a request. Without --target, every reader considers all of them here.
 
     request          targets that may serve it
-    latest           those that are not behind another
+    latest           those that are not behind another; for a restore, none if another cannot be read
     --timeline       the first that has it, and others with the same history; for its end, those that reach furthest
     a backup's name  the first that has it, and others whose backup of that name has the same revision
     a revision       all, unless another shows that the cluster has used their revision numbers again
@@ -67,7 +67,11 @@ def from_best_target(
         return use(only, replace(request, backup=only.named.name if only.named else ""))
     candidates = _candidates(targets.readable, request)
     if _is_end(request):
-        _report_unknown_ends(output, targets)
+        unknown = _unknown_ends(targets)
+        if unknown and request.needs_all_targets:
+            _refuse_unknown_end(output, candidates, unknown)
+        else:
+            _report_unknown_ends(output, unknown)
     problems = dict(targets.problems)
     for candidate in (candidate for candidate in candidates if not candidate.is_outdated):
         try:
@@ -228,11 +232,27 @@ def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
     return refusal
 
 
-def _report_unknown_ends(output: Reporter, targets: Targets) -> None:
+def _unknown_ends(targets: Targets) -> dict[str, Problem]:
+    """By URL: why it is unknown how far a target reaches."""
     problems = dict(targets.problems)
     for target in targets.readable if len(targets.readable) > 1 else ():
         if isinstance(outcome := _outcome(target, Request()), Problem) and outcome.id in _END_UNKNOWN:
             problems[target.url] = outcome
+    return problems
+
+
+def _refuse_unknown_end(output: Reporter, candidates: Sequence[_Candidate], unknown: dict[str, Problem]) -> None:
+    """Only the operator declares a target lost. Returns if no other target has an end to offer instead."""
+    url, problem = next(iter(unknown.items()))
+    for candidate in (candidate for candidate in candidates if not candidate.is_outdated):
+        if isinstance(point := _outcome(candidate.target, candidate.request), RestorePoint):
+            refusal = Refusal("target-unread", point, url=url, reason=output.text.reason(problem.id, problem.facts))
+            if candidate.target.settings.is_copy:
+                refusal.target = candidate.target.url
+            raise refusal
+
+
+def _report_unknown_ends(output: Reporter, problems: dict[str, Problem]) -> None:
     for url, problem in problems.items():
         reason = output.text.reason(problem.id, problem.facts)
         output.note_once("finding.target-not-considered", url=url, reason=reason)

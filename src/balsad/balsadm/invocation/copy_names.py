@@ -25,6 +25,7 @@ from balsad.balsadm.history.state import State
 
 T = TypeVar("T")
 _TIMELINE: Final = "timeline:"
+_DB_FILE: Final = "/snap/db"
 _REMOTE: Final = re.compile(r"(?!file:|backup:)(\w[\w.@:%-]*):(/(?!/).*)")
 _SERVER_NAME: Final = re.compile(r"(?!latest$|now$|\d+$|\d{8}T)\w[\w.-]*")
 
@@ -104,6 +105,8 @@ def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str
     from balsad.balsadm.hosts.stored_copies import fetched
 
     sources.output.status("recover.fetches", path=path, host=host)
+    if (member := path.removesuffix(_DB_FILE)) not in (path, ""):  # the WAL beside it may have later writes
+        return files.enter_context(fetched(host, member)) + _DB_FILE
     return files.enter_context(fetched(host, path))
 
 

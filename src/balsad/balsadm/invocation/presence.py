@@ -98,5 +98,5 @@ class Presence:
 def can_test_restores(settings: BackupSettings) -> bool:
     """Whether this host can read the backups that it writes."""
     with suppress(Problem):
-        return not settings.recipients() or bool(settings.identities())
+        return not settings.named_recipients() or bool(settings.identities())
     return False

@@ -71,14 +71,20 @@ def found_cluster(options: RestoreOptions, resolve: Callable[[str], str] | None)
 
 
 def write_member(
-    disk: Disk, cluster: Cluster, staging: UnpublishedDir, bump_revision: int, *, check_it: bool | None
+    disk: Disk,
+    cluster: Cluster,
+    staging: UnpublishedDir,
+    bump_revision: int,
+    *,
+    check_it: bool | None,
+    v2_tree: bytes = b"",
 ) -> int:
     """Write the member's other files, adapt its db, and verify the result; returns the revision.
 
     Raises: OpsError, StorageError, OSError.
     """
     revision = rewrite_db(disk, cluster, staging.db, bump_revision, check_it=check_it)
-    write_log(disk, cluster, staging)
+    write_log(disk, cluster, staging, v2_tree)
     verify_member(disk, staging, len(cluster.member_ids()))
     return revision
 

@@ -47,6 +47,8 @@ class RestoreOptions:
     """The flags of `snapshot restore`; empty directories have etcd's defaults."""
 
     snapshot_path: str
+    v2_tree: bytes = b""
+    """The saved keys of the v2 API, which no snapshot contains. It has no flag."""
     name: str = "default"
     data_dir: str = ""
     wal_dir: str = ""
@@ -96,7 +98,10 @@ def snapshot_restore(
                 cluster = found_cluster(options, resolve)
                 staging = dir_future.result()
                 log.info("restoring snapshot", extra=places)
-                revision = write_member(disk, cluster, staging, options.bump_revision, check_it=not was_hashed.result())
+                check_it = not was_hashed.result()
+                revision = write_member(
+                    disk, cluster, staging, options.bump_revision, check_it=check_it, v2_tree=options.v2_tree
+                )
             finally:
                 stop.set()
     except StorageError as error:

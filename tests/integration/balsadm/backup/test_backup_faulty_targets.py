@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.backup.catalog.queued import QUEUED
 from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.configuration.target_setup import changes_directory
 from balsad.balsadm.backup.formats.damage import DamageRecords
 from balsad.balsadm.backup.protection.health import best_health
 from balsad.balsadm.backup.protection.sheet import recovery_sheet
@@ -194,7 +196,36 @@ def test_a_hung_mount_does_not_prevent_the_restore(site: Site, monkeypatch: pyte
     finally:
         is_back.set()
 
-    assert (result.code, finding_ids(result)) == (0, ["target-not-considered"])
+    assert (result.code, finding_ids(result)) == (REFUSED, ["target-unread"])
+
+
+def test_only_the_operator_declares_a_target_lost(site: Site) -> None:
+    site.archive("newer", site.first)
+    site.first.rename(site.path / "unmounted")
+
+    refused = site.restore("latest")
+
+    assert (refused.code, finding_ids(refused)) == (REFUSED, ["target-unread"])
+    assert balsadm(*shlex.split(refused.json["findings"][0]["facts"]["command"])[1:]).code == 0
+    assert keys_of(site.path / "restored.db")[b"key"] == b"base"
+    assert balsadm("get", "key", "--at", "backup:latest").out == "base\n"
+
+
+def test_a_restore_reads_the_changes_that_are_queued_on_this_machine(site: Site) -> None:
+    site.archive("stored", site.first)
+    before = set(site.first.glob("changes/**/*"))
+    site.archive("queued", site.first)
+    (timeline,) = (path.name for path in site.first.glob("timelines/*") if path.is_dir())
+    context = guard_context()
+    outbox = Path(changes_directory(context.backups, context.backups.archive()), timeline)
+    context.session.close()
+    outbox.mkdir(parents=True, exist_ok=True)
+    for path in set(site.first.glob(SEGMENT)) - before:
+        path.rename(outbox / f"{path.name}{QUEUED}")
+    for path in set(site.first.glob("changes/*/marks/*")) - before:
+        path.unlink()
+
+    assert site.restored("latest") == (b"queued", site.first)
 
 
 # ---- known damage
@@ -326,5 +357,5 @@ def test_nothing_is_written_to_a_bare_mount_point(site: Site) -> None:
     context.session.close()
     assert finding_ids(run("backup", "run", "--target", site.first)) == ["target-empty"]
     assert run("status").code == 1
-    assert finding_ids(site.restore("latest")) == ["target-not-considered"]
+    assert finding_ids(site.restore("latest")) == ["target-unread"]
     assert list(site.first.rglob("*")) == [site.first / "guard"]

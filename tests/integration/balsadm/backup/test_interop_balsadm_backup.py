@@ -66,14 +66,21 @@ def test_a_backup_of_each_release_is_verified_and_restores(release: str, tmp_pat
 
 
 @pytest.mark.real
-def test_omitted_v2_keys_are_reported(tmp_path: Path) -> None:
+def test_a_backup_that_may_not_read_the_v2_keys_is_not_complete(tmp_path: Path) -> None:
     with start(program("3.5"), tmp_path / "data", "--enable-v2") as member:
         assert fetch(f"{member.client_url}/v2/keys/old", "PUT", b"value=1")[0] == 201
+        for path, body in (
+            ("roles/guest", b'{"role": "guest"}'),
+            ("users/root", b'{"user": "root", "password": "secret"}'),
+            ("enable", b""),
+        ):
+            assert fetch(f"{member.client_url}/v2/auth/{path}", "PUT", body)[0] in (200, 201)
         result = balsadm("-w", "json", "--endpoints", member.client_url, "backup", "run")
+        logged_in = balsadm("-w", "json", "--endpoints", member.client_url, "--user=root:secret", "backup", "run")
 
-    assert result.code == 0
+    assert (result.code, logged_in.json["result"]["stores"]) == (1, ["v3", "v2"])
     assert (result.json["result"]["stores"], result.json["result"]["left_out"]) == (["v3"], ["v2"])
-    assert "v2-keys" in [finding["id"] for finding in result.json["findings"]]
+    assert "v2-unread" in [finding["id"] for finding in result.json["findings"]]
 
 
 @pytest.mark.real

@@ -213,8 +213,8 @@ def test_a_harmless_flag_is_accepted_with_a_warning(command):
 
 def test_a_key_is_checked_against_the_backups(config, tmp_path, recipient):
     # The guard puts its flags before the subcommand.
-    unencrypted = run("--identity", "key", "backup", "run", "--no-restore-test", "--target=one")
-    assert "identity-without-recipient" in [finding["id"] for finding in unencrypted["findings"]]
+    for_own_key = run("--identity", "key", "backup", "run", "--no-restore-test", "--target=one")["result"]
+    assert (for_own_key["packed"][-1], for_own_key["recipients"]) == ("age", [recipient])
     assert not back_up("--identity=key", f"--recipient={recipient}")["findings"]
     (tmp_path / "other").write_text(new_identity()[0])
 

@@ -68,10 +68,9 @@ def test_the_wal_of_a_directory_that_a_repair_moved_aside_is_applied(data: Path,
     assert balsadm("restore", aside, "--to-dir", tmp_path / "new", "-w", "json").json["result"]["revision"] == 5
 
 
-def test_a_db_file_with_later_writes_beside_it_names_the_directory(data: Path) -> None:
-    done = balsadm("get", "key", "--at", f"file:{data / DB}")
-    assert done.out == "old\n"
-    assert f"{data / 'member'} " in done.error
+def test_the_wal_beside_a_named_db_file_is_applied(data: Path, tmp_path: Path) -> None:
+    assert balsadm("get", "key", "--at", f"file:{data / DB}").out == "newer\n"
+    assert balsadm("restore", data / DB, "--to-dir", tmp_path / "new", "-w", "json").json["result"]["revision"] == 5
 
 
 def test_a_damaged_wal_is_reported_when_reading_and_refused_when_restoring(data: Path, tmp_path: Path) -> None:
@@ -79,6 +78,8 @@ def test_a_damaged_wal_is_reported_when_reading_and_refused_when_restoring(data:
     read = balsadm("get", "key", "--at", f"file:{data}")
     assert (read.out, str(data) in read.error) == ("old\n", True)
     assert balsadm("restore", data, "--to-dir", tmp_path / "new").code == 3
+    named = balsadm("restore", data / DB, "--to-dir", tmp_path / "new", "-w", "json").json
+    assert (named["result"]["revision"], named["findings"][0]["id"]) == (3, "log-not-applied")
 
 
 def test_the_data_dir_of_a_running_member_is_refused(data: Path, tmp_path: Path) -> None:

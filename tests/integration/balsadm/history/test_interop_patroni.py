@@ -1,13 +1,28 @@
-"""Real Patroni fails over, and etcd then goes back to before that, while the old primary lags."""
+"""etcd goes back in time under real Patroni, whose standby lags."""
 
 import contextlib
+import json
 import shutil
+from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.forks import save_snapshot
-from tests.kit.clients.patroni import PREFIX, ROOT_LOGIN, TTL_S, enable_passwords, patroni
+from tests.kit.clients.patroni import (
+    LEADER_KEY,
+    PREFIX,
+    ROOT_LOGIN,
+    TTL_S,
+    Node,
+    Patroni,
+    RowLoad,
+    enable_passwords,
+    patroni,
+)
 from tests.kit.hosts.recover_hosts import operated
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.soak]
@@ -44,56 +59,122 @@ def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, mon
                 assert load.writers == [old.name, new.name], service.logs()
 
 
+class Scene(NamedTuple):
+    cluster: object
+    service: Patroni
+    load: RowLoad
+    primary: Node
+    client: Client
+    snapshot: Path
+
+    def lose_all_data(self):
+        for host in self.cluster.hosts:
+            host.kill()
+            shutil.rmtree(host.data_dir / "member")
+
+    def restore(self):
+        done = balsadm("restore", self.snapshot, "--yes")
+        assert done.code == 0, done.out + done.error
+
+    def wait_for_rounds(self):
+        """Give Patroni several rounds in which to act on the restored keys."""
+        lease = self.client.lease.grant(TTL_S // 2).ID
+        self.service.until(lambda: self.client.lease.time_to_live(lease).TTL < 0, "half a TTL has passed")
+
+
 @contextlib.contextmanager
-def after_a_failover(tmp_path, monkeypatch):
-    """`snapshot.db` names the old primary as the leader. It is now a standby, and lags. No row may be lost."""
+def scene(tmp_path, monkeypatch, *, has_failed_over, lags=True, **settings):
+    """A snapshot is saved while the standby streams. Other applications have keys in the cluster too."""
     with (
-        operated(tmp_path, "3.5", monkeypatch) as cluster,
-        patroni([host.client_url for host in cluster.hosts], None) as service,
+        operated(tmp_path, "3.5", monkeypatch, size=1) as cluster,
+        Client([cluster[0].client_url]) as client,
+        patroni([cluster[0].client_url], None, **settings) as service,
         service.load() as load,
     ):
-        old = service.primary()
+
+        def wait_for_sync_standby():
+            def is_named():
+                return any(json.loads(kv.value)["sync_standby"] for kv in client.kv.get(f"{PREFIX}sync").kvs)
+
+            if settings.get("synchronous_mode"):
+                service.until(is_named, "the standby is synchronous")
+
+        wait_for_sync_standby()
+        others = {key: client.lease.grant(3600).ID for key in ("/services/api/a", "/election/a", "/cache/a")}
+        for key, lease in others.items():
+            client.kv.put(key, "up", lease=lease)
         save_snapshot(cluster[0].client_url, tmp_path / "snapshot.db")
-        new = service.fail_over()
-        service.stop_replication()
+        if has_failed_over:
+            service.fail_over()
+            wait_for_sync_standby()
+        if lags:
+            service.stop_replication()
         load.wait_for_rows()
 
-        yield cluster, service, old, new
+        yield Scene(cluster, service, load, service.primary(), client, tmp_path / "snapshot.db")
 
-        load.wait_for_rows(ROWS_OF_A_TTL)
+        load.wait_for_rows()
+        assert sum(node.is_primary for node in service.nodes) == 1, service.logs()
         load.assert_intact()
-        assert load.writers == [old.name, new.name], service.logs()
+        assert {kv.key.decode(): kv.lease for kv in client.kv.get("/", prefix=True).kvs}.items() >= others.items()
 
 
-def lose_all_data(cluster):
-    for host in cluster.hosts:
-        host.kill()
-        shutil.rmtree(host.data_dir / "member")
+@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
+@pytest.mark.parametrize("has_failed_over", [False, True], ids=["same-primary", "failover"])
+@pytest.mark.parametrize("is_lost", [False, True], ids=["readable", "lost"])
+def test_a_restore_loses_no_row_of_a_lagging_standby(tmp_path, monkeypatch, is_lost, has_failed_over, is_synchronous):
+    with scene(tmp_path, monkeypatch, has_failed_over=has_failed_over, synchronous_mode=is_synchronous) as before:
+        if is_lost:
+            before.lose_all_data()
+            before.service.until(lambda: not before.primary.is_primary, "the primary is demoted")
+        before.restore()
+        before.wait_for_rounds()
+        assert before.service.primary() is before.primary
 
 
-def test_a_total_loss_does_not_promote_the_leader_of_the_snapshot(tmp_path, monkeypatch):
-    with after_a_failover(tmp_path, monkeypatch) as (cluster, service, _, new):
-        lose_all_data(cluster)
-        # Both nodes take part in the election. The next test has a primary that is still restarting.
-        service.until(lambda: new.query("select pg_is_in_recovery()") == [(True,)], "the primary is demoted")
+@pytest.mark.parametrize("failsafe_mode", [False, True], ids=["plain", "failsafe"])
+def test_the_election_waits_for_a_primary_that_is_slow_to_restart(tmp_path, monkeypatch, failsafe_mode):
+    with scene(tmp_path, monkeypatch, has_failed_over=True, failsafe_mode=failsafe_mode) as before:
+        [standby] = (node for node in before.service.nodes if node is not before.primary)
+        with before.primary.slow_shutdown():
+            with standby.frozen():  # in failsafe mode, a primary stays while all nodes respond
+                before.lose_all_data()
+                before.service.until(lambda: not before.primary.is_primary, "the primary shuts down")
+            before.restore()
+            before.wait_for_rounds()
+        assert before.service.primary() is before.primary
 
-        done = balsadm("restore", tmp_path / "snapshot.db", "--yes", "-w", "json")
 
-        assert (done.code, done.json["result"]["leased"] >= 1) == (0, True), done.out + done.error
+def test_a_slow_primary_keeps_the_leader_key_of_a_readable_cluster(tmp_path, monkeypatch):
+    stop = HostWork.stop
+    with scene(tmp_path, monkeypatch, has_failed_over=True, ttl=2 * TTL_S) as before:
+
+        def stop_for_long(work):
+            stop(work)
+            before.service.until(lambda: not before.primary.is_primary, "the primary shuts down")
+
+        monkeypatch.setattr(HostWork, "stop", stop_for_long)
+        with before.primary.slow_shutdown():
+            before.restore()
+            before.wait_for_rounds()
+        assert before.service.primary() is before.primary
 
 
-def test_the_advice_of_the_plan_saves_the_rows_of_a_primary_that_is_restarting(tmp_path, monkeypatch):
-    """Without it, the standby is the only candidate, and its promotion loses rows."""
-    with after_a_failover(tmp_path, monkeypatch) as (cluster, service, old, new):
-        with new.slow_shutdown():
-            lose_all_data(cluster)
-            service.until(lambda: not new.is_primary, "the primary shuts down")
-            plan = balsadm("restore", tmp_path / "snapshot.db", "--dry-run")
-            assert "With Patroni, stop the standbys before the restore" in " ".join(plan.out.split()), plan.error
-            old.stop()
+def test_a_primary_in_failsafe_mode_is_not_restarted(tmp_path, monkeypatch):
+    with scene(tmp_path, monkeypatch, has_failed_over=False, failsafe_mode=True) as before:
+        started = before.primary.query("select pg_postmaster_start_time()")
+        before.lose_all_data()
+        before.restore()
+        before.service.until(lambda: before.client.kv.get(LEADER_KEY).kvs, "there is a leader")
+        before.wait_for_rounds()
+        assert before.primary.query("select pg_postmaster_start_time()") == started
 
-            done = balsadm("restore", tmp_path / "snapshot.db", "--yes")
 
-            assert done.code == 0, done.out + done.error
-        assert service.primary() is new
-        old.start()
+@pytest.mark.parametrize("failsafe_mode", [False, True], ids=["plain", "failsafe"])
+def test_the_standby_takes_over_from_a_dead_primary(tmp_path, monkeypatch, failsafe_mode):
+    settings = {"synchronous_mode": True, "failsafe_mode": failsafe_mode}
+    with scene(tmp_path, monkeypatch, has_failed_over=True, lags=False, **settings) as before:
+        before.lose_all_data()
+        before.primary.kill()
+        before.restore()
+        assert before.service.primary() is not before.primary

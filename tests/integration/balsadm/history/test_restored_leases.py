@@ -1,6 +1,7 @@
 """Keys with leases in a restore of the whole cluster."""
 
 import os
+import shutil
 import time
 
 import pytest
@@ -39,11 +40,11 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         os.utime(snapshot, (time.time() - HOUR_S,) * 2)
         for key in ("/cache/entry", "/gone/lock"):
             client.lease.revoke(leases[key])
-        hold("/moved/lock", 600)
+        present = {"/moved/lock": hold("/moved/lock", 600)}
 
         keys, plan = restored()
-        assert keys == {key: leases[key] for key in ("/same/lock", "/cache/entry")}
-        assert "another holder now: /moved/lock" in plan and "without renewal: /gone/lock" in plan
+        assert keys == {key: leases[key] for key in ("/same/lock", "/cache/entry")} | present
+        assert "keeps its present holder: /moved/lock" in plan and "without renewal: /gone/lock" in plan
         assert "returns with its lease: /cache/entry." in plan
         assert "Stop the applications first" in plan and "Restart the applications" in plan
 
@@ -55,7 +56,7 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         assert restored("--restore-leases")[0] == leases
 
 
-def test_a_restore_ends_the_lease_of_a_former_leader_and_undoes_a_deleted_registry(tmp_path, monkeypatch):
+def test_a_restore_keeps_the_order_of_an_election_and_undoes_a_deleted_registry(tmp_path, monkeypatch):
     snapshot = tmp_path / "snapshot.db"
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
         leases = {name: client.lease.grant(60).ID for name in "abc"}
@@ -63,18 +64,23 @@ def test_a_restore_ends_the_lease_of_a_former_leader_and_undoes_a_deleted_regist
             client.kv.put(f"/services/{name}", "up", lease=lease)
             client.kv.put(f"/election/{name}", name, lease=lease)
         client.kv.put(EVENT, "1", lease=leases["b"])  # events share leases, and have no holder
+        released, locking = (client.lease.grant(HOUR_S).ID for _ in range(2))
+        client.kv.put(f"/mutex/{released:x}", "", lease=released)
         save_snapshot(cluster[0].client_url, snapshot)
+        client.kv.delete(f"/mutex/{released:x}")
+        client.kv.put(f"/mutex/{locking:x}", "", lease=locking)
         client.kv.put(EVENT, "2", lease=leases["c"])
         client.kv.delete("/election/a")
-        client.kv.put("/election/a", "a", lease=leases["a"])
+        campaigned_at = client.kv.put("/election/a", "a", lease=leases["a"]).header.revision
         client.kv.delete("/election/c")
         client.kv.delete("/services/", prefix=True)
 
         done = balsadm("restore", snapshot, "--yes")
 
         keys = [kv.key.decode() for kv in client.kv.get("/", prefix=True).kvs]
-        assert (done.code, keys) == (0, ["/election/b", "/services/b", "/services/c"])
-        assert {lease.ID for lease in client.lease.list().leases} == {leases["b"], leases["c"]}
+        assert (done.code, keys) == (0, ["/election/a", "/election/b", "/services/a", "/services/b", "/services/c"])
+        assert client.kv.get("/election/a").kvs[0].create_revision == campaigned_at
+        assert {lease.ID for lease in client.lease.list().leases} == set(leases.values())
         assert "The lease of /election/c has not expired" in done.out
 
 
@@ -98,17 +104,38 @@ def test_a_lock_that_changes_hands_during_the_transfer_stops_the_restore_and_its
         assert balsadm("restore", snapshot, "--yes", "-w", "json").json["result"]["leased"] == 1
 
 
-def test_the_plan_warns_of_an_election_only_if_it_leaves_out_a_leader_key(tmp_path, monkeypatch):
-    snapshot = tmp_path / "snapshot.db"
+def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkeypatch):
+    snapshot, confirm, scope = tmp_path / "snapshot.db", Context.confirm, "/service/pg/"
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
-        leases = [client.lease.grant(60).ID for _ in range(2)]
-        for key, lease in zip(("/service/pg/members/db2", "/service/pg/leader"), leases, strict=True):
-            client.kv.put(key, "db", lease=lease)
-        save_snapshot(cluster[0].client_url, snapshot)
-        plans = []
-        for lease in leases:
-            client.lease.revoke(lease)
-            plans.append(balsadm("restore", snapshot, "--dry-run").out)
 
-        assert "are left out" in plans[0] and "Patroni" not in plans[0]
-        assert "Without /service/pg/leader, a node that lags can be elected" in plans[1]
+        def lead(name, config):
+            lease = client.lease.grant(600).ID
+            client.kv.put(f"{scope}members/{name}", '{"api_url": "http://127.0.0.1:8008"}', lease=lease)
+            client.kv.put(f"{scope}leader", name, lease=lease)
+            for key, value in {"sync": name, "status": name, "config": config}.items():
+                client.kv.put(scope + key, value)
+
+        def restored():
+            done = balsadm("restore", snapshot, "--yes")
+            assert done.code == 0, done.out + done.error
+            kvs = {kv.key.decode().removeprefix(scope): kv for kv in client.kv.get(scope, prefix=True).kvs}
+            ttl_s = client.lease.time_to_live(kvs["leader"].lease).grantedTTL
+            return {key: kv.value for key, kv in kvs.items() if "/" not in key}, ttl_s, kvs
+
+        old_config = b'{"ttl": 100}'
+        lead("db1", old_config)
+        save_snapshot(cluster[0].client_url, snapshot)
+        lead("db2", "{}")
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Context, "confirm", lambda *given: (confirm(*given), client.kv.put(f"{scope}sync", "db2")))
+            refused = balsadm("restore", snapshot, "--yes", "-w", "json").json
+        assert (refused["code"], refused["findings"][-1]["id"]) == (3, "lock-changed-hands")
+
+        values, ttl_s, kvs = restored()
+        assert (values, ttl_s) == ({"leader": b"db2", "sync": b"db2", "status": b"db2", "config": old_config}, 600)
+        assert kvs["members/db2"].lease == kvs["leader"].lease and "members/db1" not in kvs
+
+        cluster[0].kill()
+        shutil.rmtree(cluster[0].data_dir / "member")
+        assert restored()[:2] == ({"leader": b"", "status": b"db1", "config": old_config}, 200)

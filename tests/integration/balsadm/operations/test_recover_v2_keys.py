@@ -48,7 +48,7 @@ def test_v2_keys_survive_each_rebuild_from_files_and_a_snapshot_states_their_los
 
         (old,) = survivor.data_dir.glob("member.*")
         v2(survivor, "PUT", "/later", value="1")
-        planned = balsadm("restore", str(old / "snap/db"), "--dry-run", "-w", "json")
+        planned = balsadm("restore", shutil.copy(old / "snap/db", tmp_path / "copy.db"), "--dry-run", "-w", "json")
         restored = balsadm("restore", str(old), "--yes", "-w", "json")
 
         assert [loss["count"] for loss in planned.json["result"]["lost_writes"]["v2"]] == [4, 4]
@@ -65,6 +65,38 @@ def test_v2_keys_survive_each_rebuild_from_files_and_a_snapshot_states_their_los
 
         assert damaged["state"] == "some"
         assert {loss["member"]: loss.get("count") for loss in damaged["v2"]} == {"m1": 3, "m2": None}
+
+
+def test_a_full_backup_has_the_v2_keys_and_a_restore_returns_them(tmp_path, monkeypatch):
+    def run(*arguments):
+        return balsadm(*arguments, "--target", tmp_path / "backups", "-w", "json")
+
+    def listed():
+        nodes = v2(host, "GET", "/net?recursive=true&sorted=true")["nodes"]
+        return [{name: value for name, value in node.items() if name != "ttl"} for node in nodes]
+
+    with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", size=1) as cluster:
+        (host,) = cluster.hosts
+        v2(host, "PUT", "/net/subnets/a", value="host-a")
+        v2(host, "PUT", "/net/lease", value="", ttl=3600)
+        v2(host, "PUT", "/net/empty", dir="true", ttl=3600)
+        for name, value in {"initialize": "7001", "config": '{"ttl": 30}', "leader": "db1", "sync": "old"}.items():
+            v2(host, "PUT", f"/pg/{name}", value=value)
+        expected, backup = listed(), run("backup", "run").json
+        assert (backup["code"], backup["result"]["stores"]) == (0, ["v3", "v2"])
+        host.kill()
+        shutil.rmtree(host.data_dir / "member")
+
+        restored = run("restore", "latest", "--yes")
+
+        assert restored.code == 0, restored.out + cluster.logs()
+        assert listed() == expected
+        patroni = {node["key"]: node["value"] for node in v2(host, "GET", "/pg")["nodes"]}
+        assert (patroni["/pg/leader"], "/pg/sync" in patroni) == ("", False)
+
+    (part,) = tmp_path.glob("backups/*/part-v2")
+    part.write_bytes(part.read_bytes()[::-1])
+    assert run("backup", "verify").json["findings"][-1]["id"] == "part-altered"
 
 
 def test_v2_keys_that_only_an_old_directory_has_are_reported(tmp_path, monkeypatch):

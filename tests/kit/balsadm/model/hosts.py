@@ -135,7 +135,7 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
             patch.setattr(module, "datetime", _HostTime)
         patch.setattr(backups, "BackupRun", partial(run.BackupRun, clock=partial(_HostTime.now, UTC)))
         patch.setattr(MemberHttp, "clock_offset_ms", clock_offset_ms)
-        patch.setattr(MemberHttp, "has_v2_keys", lambda _: False)
+        patch.setattr(source.Source, "read_v2", lambda *_: None)
         patch.setattr(source.Source, "save", _corrupting(source.Source.save))
         for module in (run, verify, chains):
             patch.setattr(module, "Drill", InProcessDrill)

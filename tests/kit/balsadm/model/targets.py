@@ -74,12 +74,13 @@ def check_both(world: World, cluster: Cluster) -> None:
 
     alone, both = restore("latest")
     if any(len(log.records) - 1 == result.matches[0] for result in alone):
-        require(both.matches or (log.rewinds and "timeline-reset" in both.findings), "copy-unused", both.findings)
+        is_reset = log.rewinds and "timeline-reset" in both.findings
+        is_unread = "target-unread" in both.findings and (damages or {"unreachable", "unmounted"} & {*faults.values()})
+        require(both.matches or is_reset or is_unread, "copy-unused", both.findings)
     if both.matches:
         newest = max((result.matches[0] for result in alone if result.state.revision > 1), default=0)
         require(both.matches[-1] >= newest, "stale-target", f"records {both.matches}, but a target has {newest}")
-        is_named = "target-not-considered" in both.findings
-        require(is_named or "unreachable" not in faults.values(), "stale-target", "an unreachable target is not named")
+        require("unreachable" not in faults.values(), "stale-target", "an unreachable target was given up")
     if log.rewinds or chance.random() < 0.5:  # After a rewind, a revision is ambiguous.
         time_ms = chance.choice(log.traceable_times()[-6:]) + STEP_MS // 2
         alone, both = restore("--at", format_ms(time_ms))

@@ -86,6 +86,6 @@ def test_protect_with_two_targets(screen, flag):
     screen(f"{command} --copy /srv/backups --encrypt{flag}").show(protection_report(done)).check()
 
 
-def test_protect_with_v2_keys(screen):
-    done = protection("/srv/backups", v2_member="n1")
+def test_protect_without_the_v2_keys(screen):
+    done = protection("/srv/backups", lacks_v2=True)
     screen("balsadm protect prod --target /srv/backups").show(protection_report(done)).check()

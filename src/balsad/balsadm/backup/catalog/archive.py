@@ -11,12 +11,18 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, BinaryIO, Final
+from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from balsad.balsadm.backup.catalog.metadata_cache import MetadataCache
 from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.damage import DamageRecords
-from balsad.balsadm.backup.formats.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
+from balsad.balsadm.backup.formats.manifest import (
+    AlteredManifestError,
+    ForeignManifestError,
+    Manifest,
+    part_name,
+    v2_part_name,
+)
 from balsad.balsadm.backup.formats.packing import AGE, UnreadableError, unpack
 from balsad.balsadm.backup.formats.segment import FOLDER
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
@@ -24,6 +30,9 @@ from balsad.balsadm.backup.targets import BACKUP_NAME, Item, Target
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.base.small_files import FILE_BYTES_MAX
+
+if TYPE_CHECKING:
+    from balsad.balsadm.backup.formats.v2_listing import V2Tree
 
 VERIFIED_PREFIX: Final = "proof-"
 FAILURE: Final = "failure-"
@@ -35,7 +44,7 @@ INCOMPLETE_AGE: Final = timedelta(days=1)
 Failures = list[tuple[str, dict[str, Any]]]
 """Findings about a backup, each an ID with its fields."""
 MANIFESTS_AT_ONCE: Final = 16
-_OWN_FILE: Final = re.compile(r"part-\d+|contents|(proof|failure|changes)-[^/]+\.json")
+_OWN_FILE: Final = re.compile(r"part-(\d+|v2)|contents|(proof|failure|changes)-[^/]+\.json")
 """Files that are removed with a backup. Other tools also name directories by the time; their files are retained."""
 
 
@@ -201,6 +210,23 @@ class Archive:
         if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
             self._record_damage(backup, part_name(backup.name, 1))
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
+        self._check_v2(backup)
+
+    def read_v2(self, backup: Backup, identities: Sequence[Any], now_ns: int = 0) -> V2Tree:
+        """Restore the v2 keys of a backup that has some, without those that expire by `now_ns`. Raises Problem."""
+        from balsad.balsadm.backup.formats.v2_listing import build_tree
+
+        assert backup.manifest.v2 is not None
+        name = v2_part_name(backup.name)
+        listing = self._unpacked(backup, name, self._checked(backup, name, backup.manifest.v2.sha256), identities)
+        try:
+            return build_tree(listing, now_ns)
+        except ValueError as error:
+            raise Problem("does-not-restore", member=name, reason=str(error)) from error
+
+    def _check_v2(self, backup: Backup) -> None:
+        if backup.manifest.v2 is not None:
+            self._checked(backup, v2_part_name(backup.name), backup.manifest.v2.sha256)
 
     def check_parts(self, backup: Backup, progress: Callable[[int], object]) -> None:
         """Check a backup's parts as they are stored, which needs no key and no decompression. Raises Problem."""
@@ -210,6 +236,7 @@ class Archive:
 
         for size in in_order(check, range(1, len(backup.manifest.parts) + 1)):
             progress(size)
+        self._check_v2(backup)
 
     def check_contents(self, backup: Backup) -> None:
         """Check a backup's table of contents against its checksum. Raises Problem."""
@@ -236,8 +263,10 @@ class Archive:
     def _part(self, backup: Backup, number: int, identities: Sequence[Any], *, unpacked: bool) -> bytes:
         manifest, name = backup.manifest, part_name(backup.name, number)
         data = self._checked(backup, name, manifest.parts[number - 1].sha256)
-        if not unpacked:
-            return b""
+        return self._unpacked(backup, name, data, identities) if unpacked else b""
+
+    def _unpacked(self, backup: Backup, name: str, data: bytes, identities: Sequence[Any]) -> bytes:
+        manifest = backup.manifest
         try:
             return unpack(data, manifest.packed, identities)
         except UnreadableError as error:
@@ -320,6 +349,8 @@ def _verdict_order(file: str) -> tuple[str, bool]:
 
 
 def _has_all_parts(manifest: Manifest, sizes: Mapping[str, int]) -> bool:
+    if manifest.v2 is not None and sizes.get(v2_part_name(manifest.name)) != manifest.v2.size:
+        return False
     parts = enumerate(manifest.parts, 1)
     return all(sizes.get(part_name(manifest.name, number)) == part.size for number, part in parts)
 

@@ -26,11 +26,12 @@ from balsad.balsadm.backup.catalog import store as timelines
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.emptied import NewHistory, classify_break
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.catalog.queued import QUEUED
 from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore, Election, ReplacedError
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox, remove_unmerged
+from balsad.balsadm.backup.changes.outbox import Outbox, remove_unmerged
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.standby import IDLE_POLLS, Standby, StandbyDecision
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks

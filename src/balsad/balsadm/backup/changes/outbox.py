@@ -16,8 +16,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
 
+from balsad.balsadm.backup.catalog.queued import QUEUED
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore, ReplacedError, SegmentDamagedError
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.merging import LEVELS, RUN, Merging
@@ -28,8 +28,6 @@ from balsad.balsadm.backup.formats.packing import AGE, ZSTD, Packer, best_compre
 from balsad.balsadm.backup.formats.segment import HEAD, Segment, SegmentError, parse_name
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.base.go.errors import reason
-
-QUEUED: Final = ".new"
 
 
 class Outbox:

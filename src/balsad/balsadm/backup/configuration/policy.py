@@ -120,7 +120,8 @@ def stored_recipients(archive: Archive, cluster: ClusterIdentity) -> list[str]:
 
 def require_encryption(settings: BackupSettings, archive: Archive, cluster: ClusterIdentity) -> None:
     """Raises Problem if unencrypted data would follow encrypted backups, unless the user has asked for that."""
-    if settings.recipients() or settings.overrides.get("unencrypted"):
+    if settings.named_recipients() or settings.overrides.get("unencrypted"):
         return
-    if recipients := stored_recipients(archive, cluster):
+    recipients = stored_recipients(archive, cluster)
+    if recipients and set(recipients) != set(settings.recipients()):  # --identity must not drop the other keys
         raise Problem("encryption-dropped", code=REFUSED, url=archive.target.url, recipients=",".join(recipients))

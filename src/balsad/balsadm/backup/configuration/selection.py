@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from balsad.balsadm.backup.catalog.archive import LATEST, Archive, Backup, Scope
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory
+from balsad.balsadm.backup.catalog.queued import QueuedTarget, queued_files
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.configuration.target_setup import changes_directory
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.restore_points.recency import is_behind
-from balsad.balsadm.base.problem import USAGE, BackupAmbiguous, BackupMissing, Problem
+from balsad.balsadm.backup.targets import Item
+from balsad.balsadm.base.problem import USAGE, BackupAmbiguous, BackupMissing, NoStateDir, Problem
 from balsad.balsadm.base.redaction import redact
 
 
@@ -122,11 +126,17 @@ class Targets:
 
 
 def load_targets(
-    settings: BackupSettings, name: str = LATEST, *, scope: Scope | None = None, patient: bool = True
+    settings: BackupSettings,
+    name: str = LATEST,
+    *,
+    scope: Scope | None = None,
+    patient: bool = True,
+    with_queue: bool = True,
 ) -> Targets:
     """Read the catalog of each target. Raises Problem if none can be read, or none has the backup `name`.
 
-    Without `scope`, each is read as its `recent_archive`.
+    Without `scope`, each is read as its `recent_archive`. `with_queue` adds the changes that this machine's archiver
+    has not been able to store.
     """
     each = settings.each_target()
     readable, problems = [], {}
@@ -135,10 +145,10 @@ def load_targets(
             if patient and len(each) > 1:
                 require_response(own)
             archive = Archive(own.target(patient=patient), scope) if scope else own.recent_archive(patient=patient)
-            if name in ("", LATEST):
-                readable.append(TargetHistory(own, archive, load_history(own, archive)))
-            else:
-                readable.append(TargetHistory(own, archive, *find_backup(own, archive, name)))
+            target = _read_target(own, archive, name)
+            if with_queue and (files := _queued_for(target)):
+                target = _read_target(own, Archive(QueuedTarget(archive.target, files), archive.scope), name)
+            readable.append(target)
         except BackupAmbiguous:
             raise
         except Problem as problem:
@@ -146,6 +156,20 @@ def load_targets(
     if not readable:
         raise min(problems.values(), key=lambda problem: isinstance(problem, BackupMissing))
     return Targets(readable, problems)
+
+
+def _read_target(settings: BackupSettings, archive: Archive, name: str) -> TargetHistory:
+    if name in ("", LATEST):
+        return TargetHistory(settings, archive, load_history(settings, archive))
+    return TargetHistory(settings, archive, *find_backup(settings, archive, name))
+
+
+def _queued_for(target: TargetHistory) -> dict[Item, Path]:
+    try:
+        directory = changes_directory(target.settings, target.archive)
+    except NoStateDir:
+        return {}  # No archiver can have run here.
+    return queued_files(directory, target.history.timelines)
 
 
 def require_response(settings: BackupSettings) -> None:

@@ -18,7 +18,7 @@ from typing import Any
 
 from balsad.balsadm.backup.catalog.archive import Archive, Scope
 from balsad.balsadm.backup.configuration.spool import Spool
-from balsad.balsadm.backup.formats.packing import make_packer, read_identity
+from balsad.balsadm.backup.formats.packing import make_packer, public_keys, read_identity
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets import MountedTarget, Target, is_same_target, normalize_url, open_target
 from balsad.balsadm.backup.targets.options import parse_options, with_options
@@ -140,7 +140,16 @@ class BackupSettings:
         return str(self.overrides.get(name) or self.table.get(name, ""))
 
     def recipients(self) -> list[str]:
-        """The public keys that backups are encrypted for."""
+        """The public keys that backups are encrypted for. If none is named, --identity supplies its own."""
+        named, path = self.named_recipients(), self.overrides.get("identity")
+        if named or not path or self.overrides.get("unencrypted"):
+            return named
+        if not (keys := public_keys(path)):
+            raise Problem("ssh-identity-alone", code=USAGE, path=path)
+        return keys[:1]
+
+    def named_recipients(self) -> list[str]:
+        """Those of --recipient, or else of the policy."""
         if self.overrides.get("unencrypted"):
             return []
         return list(self.overrides.get("recipient") or self.table.get("recipients", ()))
@@ -156,7 +165,7 @@ class BackupSettings:
             identities = self.identities()
             if identities and all(hasattr(identity, "to_public") for identity in identities):
                 return frozenset(str(identity.to_public()) for identity in identities)
-        return frozenset(self.recipients())
+        return frozenset(self.named_recipients())
 
     def target(self, *, patient: bool = True) -> Target:
         """The configured target, or a directory of this machine."""

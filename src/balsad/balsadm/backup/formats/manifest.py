@@ -6,8 +6,9 @@
  "file": {"size": 1363148800, "sha256": "..."}, "piece": 33554432, "packed": ["zstd", "age"], "recipients": ["age1..."],
  "parts": [{"size": 12582912, "sha256": "..."}], "contents": {"size": 2048, "sha256": "..."}, "manifest_sha256": "..."}
 
-`hash`, `keys` and `contents` come from the restore test. `timeline`, `sequence`, `is_continuous`, `anchor` and
-`taken_ms` are absent in backups of releases without timelines. Readers ignore unknown fields.
+`hash`, `keys` and `contents` come from the restore test. `v2` is like `contents`: see v2_listing.py.
+`timeline`, `sequence`, `is_continuous`, `anchor` and `taken_ms` are absent in backups of releases without timelines.
+Readers ignore unknown fields.
 """
 
 from __future__ import annotations
@@ -76,7 +77,9 @@ class Manifest:
     """The revision of users and roles, which can change while the keys' revision stays; None if not recorded."""
     auth_enabled: bool | None = None
     left_out: tuple[str, ...] = ()
-    """Stores of the member that no snapshot holds: "v2"."""
+    """Stores of the member that the backup lacks: "v2"."""
+    v2: FileFacts | None = None
+    """The stored file with the keys of the v2 API; None if there were none."""
     file: FileFacts
     piece: int
     """Bytes of the file in each part; the last one may have fewer."""
@@ -129,7 +132,7 @@ class Manifest:
             "taken": format_time(self.taken),
             "cluster": {"name": self.cluster_name, "id": self.cluster_id},
             **{name: value for name, value in known.items() if name not in _WRITTEN_OTHERWISE},
-            "stores": ["v3"],
+            "stores": ["v3", "v2"] if self.v2 else ["v3"],
         }
 
     def encode(self) -> bytes:
@@ -168,6 +171,10 @@ def manifest_of(name: str, facts: dict[str, Any]) -> Manifest:
 def part_name(backup: str, number: int) -> str:
     """The file of a part, counted from 1."""
     return f"{backup}/part-{number:04}"
+
+
+def v2_part_name(backup: str) -> str:
+    return f"{backup}/part-v2"
 
 
 def name_of_time(time_ms: int) -> str:

@@ -93,6 +93,11 @@ def read_identity(path: str) -> list[Any]:
     return keys
 
 
+def public_keys(path: str) -> list[str]:
+    """None for an ssh key."""
+    return [str(key.to_public()) for key in read_identity(path) if hasattr(key, "to_public")]
+
+
 def can_decrypt(recipients: Sequence[str], path: str) -> bool:
     """Whether the secret keys in a file can read what is stored for these recipients. Raises Problem."""
     packer = make_packer(recipients)

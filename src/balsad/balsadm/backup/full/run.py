@@ -34,6 +34,7 @@ from balsad.balsadm.backup.formats.packing import AGE, Packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.full.placement import Placement
 from balsad.balsadm.backup.members.source import LiveHash, Source
+from balsad.balsadm.backup.members.v2_reading import V2UnreadableError
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups
 from balsad.balsadm.backup.verification.drill import NO_CHECKSUM, Check, Drill, DrillResult
 from balsad.balsadm.backup.verification.pruning import remove_expired_backups
@@ -108,6 +109,9 @@ class BackupOutcome:
     has_started_timeline: bool = False
     unreadable: dict[str, Problem] = field(default_factory=dict)
     """The backups that could not replace expired ones."""
+    v2_keys: int = 0
+    v2_error: str = ""
+    """Why the keys of the v2 API could not be read."""
 
     @property
     def is_proven(self) -> bool:
@@ -283,7 +287,6 @@ class BackupRun:
             compacted=compacted,
             auth_revision=auth.revision,
             auth_enabled=auth.is_enabled,
-            left_out=("v2",) if self._source.has_v2_keys(chosen) else (),
             file=FileFacts(size, sha256),
             piece=options.piece_bytes or _piece_bytes(size),
             packed=options.packer.steps,
@@ -315,6 +318,7 @@ class BackupRun:
         """Upload and test the snapshot, then write the manifest."""
         begin = time.monotonic()
         options, outcome = self._options, self._outcome
+        draft = self._add_v2_keys(draft)
         with ThreadPoolExecutor(1) as pool:  # also waits for the parts if the restore test fails
             sending = pool.submit(copy_context().run, self._send_parts, draft)
             if drill is not None:
@@ -351,6 +355,21 @@ class BackupRun:
         self._progress.saved(manifest)
         outcome.seconds["all"] = time.monotonic() - begin
         return manifest
+
+    def _add_v2_keys(self, draft: Manifest) -> Manifest:
+        """Store the keys of the v2 API, if the cluster has any. Without them, the snapshot is still worth storing."""
+        try:
+            if not (listing := self._source.read_v2(draft.member.name)):
+                return draft
+            from balsad.balsadm.backup.formats.v2_listing import build_tree
+
+            self._outcome.v2_keys = build_tree(listing).key_count  # their restore test
+        except (V2UnreadableError, ValueError) as error:
+            self._outcome.v2_error = str(error)
+            return replace(draft, left_out=("v2",))
+        data = self._options.packer.pack(listing)
+        self._archive.write(manifests.v2_part_name(draft.name), data)
+        return replace(draft, v2=_size_and_hash(data))
 
     def _drill(self, drill: Drill, draft: Manifest, check: Check) -> DrillResult:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""

@@ -1,8 +1,7 @@
-"""What members report only over HTTP: their time, their v2 keys, and on etcd 3.4 the auth revision."""
+"""What members report only over HTTP: their time, and on etcd 3.4 the auth revision."""
 
 from __future__ import annotations
 
-import json
 import re
 import time
 from collections.abc import Callable, Sequence
@@ -24,7 +23,7 @@ _AUTH_REVISION: Final = re.compile(rb"^etcd_debugging_auth_revision (\d+)$", re.
 
 
 class MemberHttp:
-    """The methods block, and return None or False if no member responds."""
+    """The methods block, and return None if no member responds."""
 
     def __init__(self, endpoints: Sequence[str], tls: SSLContext | None) -> None:
         self._endpoints = endpoints
@@ -59,13 +58,6 @@ class MemberHttp:
             if response and (match := _AUTH_REVISION.search(response[1])):
                 return int(match[1])
         return None
-
-    def has_v2_keys(self) -> bool:
-        response = self._get(self._endpoints[0], "/v2/keys/")
-        try:
-            return response is not None and bool(json.loads(response[1]).get("node", {}).get("nodes"))
-        except (ValueError, AttributeError):
-            return False
 
     def _get(self, endpoint: str, path: str) -> tuple[str, bytes] | None:
         """The Date header and the body."""

@@ -13,7 +13,7 @@ from balsad.balsadm.backup.formats.manifest import SavedMember
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.members.continuity import has_diverged
 from balsad.balsadm.backup.members.member import read_log_position
-from balsad.balsadm.backup.members.member_http import MemberHttp
+from balsad.balsadm.backup.members.v2_reading import read_v2_listing
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
     MemberStatus,
@@ -62,11 +62,19 @@ def majority_of(hashes: Sequence[LiveHash], voters: int) -> list[LiveHash]:
 class Source:
     """A cluster that is backed up. All calls raise Problem, or RequestError for what etcd itself refuses."""
 
-    def __init__(self, client: Client, loop: SmallLoop, timeout_s: float, tls: SSLContext | None = None) -> None:
+    def __init__(
+        self,
+        client: Client,
+        loop: SmallLoop,
+        timeout_s: float,
+        tls: SSLContext | None = None,
+        login: tuple[str, str] = ("", ""),
+    ) -> None:
         self._client = client
         self._loop = loop
         self._timeout_s = timeout_s
         self._tls = tls
+        self._login = login
         self._seen: list[MemberStatus] = []
         self._alarms: dict[int, str] = {}
         self.newest = 0
@@ -169,9 +177,12 @@ class Source:
             return self._loop.run(has_diverged(self._client, cluster_id, anchor, self._timeout_s))
         return False
 
-    def has_v2_keys(self, chosen: MemberStatus) -> bool:
-        """Whether the member has keys of the v2 API (up to etcd 3.5), which no snapshot contains."""
-        return MemberHttp([chosen.endpoint], self._tls).has_v2_keys()
+    def read_v2(self, member: str) -> bytes | None:
+        """See `read_v2_listing`. This member is asked first. Raises V2UnreadableError, too."""
+        seen = self._seen or self._loop.run(probe_cluster(self._client, self._timeout_s))
+        running = [own for own in seen if own.is_alive and own.name not in self.outvoted]
+        running.sort(key=lambda own: own.name != member)
+        return read_v2_listing([own.endpoint for own in running], self._tls, self._login)
 
     def save(self, chosen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> str:
         """Write the member's snapshot to `path`; returns the SHA-256 of the whole file. Raises OSError, too.

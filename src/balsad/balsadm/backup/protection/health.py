@@ -318,9 +318,9 @@ def copy_failure(health: BackupHealth, now: float) -> Finding | None:
     return Finding(id="backup-old", remedy="", facts={"age": f"{hours}h"}) if hours >= OLD_HOURS else None
 
 
-def stored_revision(settings: BackupSettings) -> int:
+def stored_revision(settings: BackupSettings, *, with_queue: bool = False) -> int:
     """The highest revision of the current timeline that can be restored; 0 if there is none. Raises Problem."""
-    current = newest_target(load_targets(settings, patient=False).readable).history.current
+    current = newest_target(load_targets(settings, patient=False, with_queue=with_queue).readable).history.current
     point = furthest(current) if current else None
     return point.revision if point else 0
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 
 from balsad.balsadm.backup.catalog.archive import Backup
-from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_identity, read_identity
+from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_identity, public_keys
 from balsad.balsadm.backup.protection.stores import Flags, Table
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.base.files import PRIVATE_FILE
@@ -34,7 +34,7 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
         path = policy.setdefault("identity", default_path)
         if path == default_path and not os.path.lexists(path) and not flags.get("identity"):
             return _create_key(policy, default_path)
-        policy["recipients"] = _public_keys(path)[:1]
+        policy["recipients"] = public_keys(path)[:1]
         if not policy["recipients"]:
             raise Problem("protect-ssh-identity", code=USAGE, path=path)
     elif policy.get("recipients") and "identity" not in flags:
@@ -50,16 +50,11 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
     return None
 
 
-def _public_keys(path: str) -> list[str]:
-    """None for an ssh key."""
-    return [str(key.to_public()) for key in read_identity(path) if hasattr(key, "to_public")]
-
-
 def _create_key(policy: Table, path: str) -> FileChange:
     """The earlier secret keys follow the new one in its file, because earlier backups need them."""
     text, recipient = new_identity()
     for earlier in dict.fromkeys(filter(os.path.lexists, (path, policy.get("identity", path)))):
-        if _public_keys(earlier):
+        if public_keys(earlier):
             text += read_text(earlier).rstrip("\n") + "\n"
         elif earlier == path:
             raise Problem("protect-key-in-the-way", code=USAGE, path=path)

@@ -24,6 +24,8 @@ class Request:
     timeline: str = ""
     needs_users: bool = True
     """False if only keys will be read."""
+    needs_all_targets: bool = False
+    """True if the data is restored, and not only shown: `latest` is then refused while a target cannot be read."""
 
 
 class Evidence(StrEnum):

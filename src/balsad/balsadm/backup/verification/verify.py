@@ -54,6 +54,8 @@ def drill_backup(
     path = os.path.join(scratch, "snapshot.db")
     with stage("restore.progress", manifest.file.size) as advance:
         fetch(archive, backup, identities, path, advance)
+    if manifest.v2 is not None:
+        archive.read_v2(backup, identities)
     recorded = verified_hash(archive, backup)
     with closing(Drill()) as drill:
         verdict = drill.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)

@@ -72,7 +72,7 @@ def _check(context: Context) -> None:
         spool.forget_used()  # Running this command confirms that an empty target is intended.
         context.output.find("empty-target-accepted", url=redact(target.url))
     if path := context.flag("identity"):
-        recipients = context.backups.recipients() or stored_recipients(archive, identity_of(context.backups))
+        recipients = context.backups.named_recipients() or stored_recipients(archive, identity_of(context.backups))
         if not can_decrypt(recipients, path):
             raise Problem("other-key", path=path, recipients=", ".join(recipients))
     capabilities = probe_target(target, datetime.now(UTC))

@@ -38,10 +38,9 @@ from balsad.balsadm.base.problem import ClusterAmbiguous, Problem, TargetFull
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines
-from balsad.balsadm.cli.backup.protect_report import v2_finding
 from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.connection import login_of, page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.invocation.archiving import describe_reason
@@ -103,9 +102,13 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
     session, spool = context.session, context.backups.spool(archive.target.url)
     try:
         check_new_target(context.output, archive, spool)
-        source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
+        tls, login = page_tls(session.connection), login_of(session.connection, session.console)
+        source = Source(session.client, session.loop, session.timeout_s, tls, login)
         options = _options(context, once_per_s)
-        if must_be_own or (not options.once_per_s and context.given("recipient", "unencrypted", "member")):
+        has_own_key = options.recipients != context.backups.named_recipients()
+        if must_be_own or (
+            not options.once_per_s and (has_own_key or context.given("recipient", "unencrypted", "member"))
+        ):
             options = replace(options, must_be_own=True)
         require_encryption(
             context.backups, archive, ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
@@ -203,6 +206,8 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
         keys="?" if manifest.keys is None else manifest.keys,
         size=humanize_bytes(manifest.file.size),
     )
+    if manifest.v2 is not None:
+        context.output.say("snapshots.v2-keys", count=outcome.v2_keys)
     where = f"{archive.target.url.rstrip('/')}/{manifest.name}"
     how = "backup.encrypted" if AGE in manifest.packed else "backup.compressed"
     stored = context.text(how, size=humanize_bytes(manifest.stored_bytes))
@@ -226,10 +231,8 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
         context.output.say("backup.next", command=context.output.advice(command))
     context.output.find_errors(outcome.failures)
     _report_target(context, archive, outcome)
-    if context.flag("identity") and AGE not in manifest.packed and not context.flags.on("unencrypted"):
-        context.output.find("identity-without-recipient", about=manifest.name)
     if manifest.left_out:
-        context.output.report(v2_finding(manifest.member.name, "info"))
+        context.output.find("v2-unread", severity="error", about=manifest.name, reason=outcome.v2_error)
     if not context.backups.text("target") and os.path.isdir(archive.target.url):
         remedy = balsadm("backup run", "--target", f"s3://BUCKET/{context.session.connection.name or 'NAME'}")
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)

@@ -116,7 +116,7 @@ def run(context: Context) -> None:
         targets=list(map(_protected_target, policies, observed)),
         is_encrypted=all(AGE in manifest.packed for manifest in manifests),
         key_file=first.text("identity"),
-        v2_member=next((manifest.member.name for manifest in manifests if manifest.left_out), ""),
+        lacks_v2=any(manifest.left_out for manifest in manifests),
         has_channels=has_channels,
         partners=[record.host for record in partners],
         second_guard=second_guard_command(cluster) if has_other_hosts else "",

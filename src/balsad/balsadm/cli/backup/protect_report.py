@@ -34,8 +34,8 @@ class Protection:
     targets: Sequence[ProtectedTarget]
     is_encrypted: bool = False
     key_file: str = ""
-    v2_member: str = ""
-    """A member that has keys of the v2 API, if any."""
+    lacks_v2: bool = False
+    """Whether a backup lacks the cluster's keys of the v2 API."""
     has_channels: bool = False
     partners: Sequence[str] = ()
     """The other hosts with a working guard."""
@@ -48,7 +48,7 @@ class Protection:
 def protection_report(protection: Protection) -> Report:
     facts = {"name": protection.name, "every": protection.every, "time": protection.time}
     headline = Headline(Note("protect.done", facts), Color.GOOD)
-    if protection.v2_member:
+    if protection.lacks_v2:
         headline = Headline(Note("protect.done-without-v2", facts), Color.WARNING)
     encrypted = Note("backup.is-encrypted" if protection.is_encrypted else "backup.is-plain", {})
     rows = [(target.url, encrypted, _retention(target.keep)) for target in protection.targets]
@@ -67,15 +67,10 @@ def _retention(keep: Mapping[str, object]) -> str:
     return ",".join(f"{rule}={value}" for rule, value in {"changes": "7d", **keep}.items())
 
 
-def v2_finding(member: str, severity: str) -> Finding:
-    remedy = "ETCDCTL_API=2 etcdctl backup --data-dir DATA-DIR --backup-dir COPY"
-    return Finding(id="v2-keys", severity=severity, remedy=remedy, facts={"member": member})
-
-
 def unprotected(protection: Protection) -> Iterator[Finding]:
     targets, file = protection.targets, {"path": protection.cluster_file}
-    if protection.v2_member:
-        yield v2_finding(protection.v2_member, "warning")
+    if protection.lacks_v2:
+        yield Finding(id="v2-keys", severity="error", remedy=balsadm("backup run"))
     yield from protection.findings
     if all(target.is_directory for target in targets):
         yield Finding(id="protect-only-directories", remedy=balsadm("protect", "--copy", "s3://BUCKET/PREFIX"))

@@ -19,9 +19,7 @@ from balsad.balsadm.cli.repair.restore_report import written_scripts
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import OpenedSource
-from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
@@ -35,9 +33,11 @@ from balsad.balsadm.operations.member_data.archives import write_archives
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning.request import parse_members, wanted_members
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
+from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
 from balsad.balsadm.operations.rebuild.succession import reached_revision
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
+from balsad.balsadm.texts import Note
 
 
 def quorum(context: Context) -> None:
@@ -144,13 +144,17 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     reached = known_revision(context, cluster, source)
-    v2 = read_v2(data_dir) if (data_dir := data_dir_of(source.path)) else V2State()
+    v2, auth = source.read_v2(), auth_to_keep(source.path, cluster, (), context.backups)
     with prepared_source(source.path, source.name) as prepared:
-        if (leases := old_leases(context, cluster, source)) is not None:
-            leases.leave_out(prepared)
+        leases = old_leases(context, cluster, source, is_deferred=True)
+        added = () if leases is None else leases.apply(prepared)
+        v2 = v2 if leases is None else leases.apply_v2(v2)
+        if auth is not None:
+            auth.write(prepared)
+            context.output.add_cost(Note("rebuild.keeps-auth", {}))
         make_private_directory(directory)
         restored = write_archives(
-            prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved
+            prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved, added=added
         )
     for host in hosts:
         write_script(host, directory, stamp)

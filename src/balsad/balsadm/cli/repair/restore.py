@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import closing, suppress
+from dataclasses import replace
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -22,10 +23,8 @@ from balsad.balsadm.cli.repair.rebuild import (
     print_hosts,
 )
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file
-from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.snapshot_file import SnapshotDamaged
 from balsad.balsadm.history.sources import OpenedSource, names_source
-from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
@@ -103,14 +102,14 @@ def _restore(context: Context) -> None:
     if chosen == ["to-file"]:
         _new_file(context)  # before a long download
     with opened_copy(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
-        if chosen[0] in ("to-dir", "to-file"):
+        if chosen == ["to-file"]:
             _report_v2_keys(context, opened)
         {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, opened)
 
 
 def _report_v2_keys(context: Context, source: OpenedSource) -> None:
-    if (data_dir := data_dir_of(source.path)) and read_v2(data_dir).saved:
-        context.output.find("v2-left", about=source.name, path=source.name)
+    if source.read_v2().saved:
+        context.output.find("v2-stored-only", about=source.name)
 
 
 # ---- --to-dir
@@ -134,7 +133,8 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
     require_space(data_dir, os.path.getsize(path))
     try:
         with stage("progress.write", os.path.getsize(path)) as advance:
-            restored = snapshot_restore(restore_options(path, name, members, data_dir), disk=ScanDisk(advance))
+            options = replace(restore_options(path, name, members, data_dir), v2_tree=source.read_v2().saved)
+            restored = snapshot_restore(options, disk=ScanDisk(advance))
         remove_locks(DataDir(data_dir).db)
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error

@@ -102,14 +102,21 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
                 raise
     runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
-        snapshot = SnapshotSource(source.path, source.description, in_snapshot, old_leases(context, cluster, source))
+        leases = old_leases(context, cluster, source)
+        snapshot = SnapshotSource(
+            source.path, source.description, in_snapshot, context.backups, source.stored_v2, leases
+        )
         planner = _make_planner(launcher, action, cluster, journal, origin_of(context, source), snapshot)
         return _run(runner, planner)
 
 
-def old_leases(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> OldLeases | None:
+def old_leases(
+    context: Context, cluster: ClusterClient | None, source: OpenedSource, *, is_deferred: bool = False
+) -> OldLeases | None:
     """The rule for the source's keys with leases; None if the operator wants all of them."""
-    return None if context.requested.get("restore-leases") else OldLeases(context.output, cluster, source.time_s)
+    if context.requested.get("restore-leases"):
+        return None
+    return OldLeases(context.output, cluster, source.time_s, is_deferred=is_deferred)
 
 
 def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:

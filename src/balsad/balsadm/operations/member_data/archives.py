@@ -41,6 +41,7 @@ from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.member_files.remote_db import applied_index
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.base.go.errors import reason
+from balsad.client.messages import KeyValue
 from balsad.server.env.protocols import Disk
 from balsad.server.membership.versions import Version
 from balsad.server.offline.db_file import last_revision, open_view
@@ -50,6 +51,7 @@ from balsad.server.offline.restore import RestoreOptions
 from balsad.server.offline.scan_disk import SECTOR_BYTES, ScanDisk, ScratchDisk
 from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
+from balsad.server.proto import kv_pb2
 from balsad.server.storage import schema
 from balsad.server.storage.backend import Backend
 from balsad.server.storage.datadir import DataDir
@@ -129,6 +131,7 @@ def write_archives(
     patched: PatchedDb | None = None,
     rebuild: RebuildRecord | None = None,
     skipped_billions: int = 0,
+    added: Sequence[KeyValue] = (),
 ) -> NewData:
     """Rewrite a verified db file in place for a new cluster, and write an archive for each host. Raises Problem.
 
@@ -139,6 +142,7 @@ def write_archives(
     With `patched`, `db` exists only as changes to the file on the only member's host, and the caller sends those.
     `rebuild` is stored in the new data, with the new cluster's ID and revision.
     `skipped_billions` are left to the rebuilds whose revisions are unknown.
+    `added` are keys that `db` lacks, and whose leases it has.
     """
     members = {host.name: host.peer_urls for host in hosts}
     disk = ScratchDisk() if patched is None else patched.disk
@@ -152,6 +156,8 @@ def write_archives(
         options = [replace(restore_options(db, name, members, ""), initial_cluster_token=token) for name in members]
         clusters = [found_cluster(member_options, None) for member_options in options]
         revision = rewrite_db(disk, clusters[0], db, bump, check_it=None, skipped_index=skipped)
+        if added:
+            _add_keys(disk, db, added, revision)
         if patched is None:
             trim(db)
             db_id = "" if includes_db else staging.identify(db)
@@ -175,6 +181,19 @@ def write_archives(
     except (OpsError, StorageError) as error:
         raise Problem("does-not-restore", member=db, reason=str(error)) from error
     return NewData(clusters[0].cluster_id, revision, db_id, record)
+
+
+def _add_keys(disk: Disk, db: str, added: Sequence[KeyValue], revision: int) -> None:
+    """Write keys at the new cluster's first revision. They keep their create revisions, by which locks are ordered.
+
+    With their own mod revisions, they would suggest that the new cluster shares the old one's history up to then.
+    """
+    with closing(Backend.open(disk, db, appends=True)) as backend:
+        for sub_revision, kv in enumerate(added, 1):
+            row = kv_pb2.KeyValue(key=kv.key, value=kv.value, lease=kv.lease, version=kv.version)
+            row.create_revision, row.mod_revision = kv.create_revision or revision, revision
+            backend.put(schema.KEY, schema.encode_revision(revision, sub_revision), row.SerializeToString())
+        backend.commit()
 
 
 def write_empty_archive(archive: str, member_id: int, cluster_id: int, series: str, record: bytes = b"") -> None:

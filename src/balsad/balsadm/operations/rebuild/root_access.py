@@ -21,18 +21,17 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.base.small_files import read_small_file
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import schema
-from balsad.server.storage.bolt.tree import View
 
 _HEALTH_BYTES_MAX: Final = 4096
 
 
-def has_root_role(session: ClusterSession, view: View) -> bool:
+def has_root_role(session: ClusterSession, buckets: FileBuckets | StoredAuth) -> bool:
     """Also true if authentication is disabled. Raises Problem."""
-    buckets = FileBuckets("", view)
     if buckets.get(schema.AUTH, schema.AUTH_ENABLED) != b"\1":
         return True
     from balsad.server.auth.passwords import matches

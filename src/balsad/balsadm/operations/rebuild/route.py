@@ -138,12 +138,16 @@ def route_of_survivor(session: ClusterSession, plan: ClusterPlan) -> tuple[Clust
     return replace(plan, first_member=route.first_member), route
 
 
-def route_of_file(session: ClusterSession, plan: ClusterPlan, path: str, *, is_serving: bool) -> Route:
-    """Raises Problem."""
+def route_of_file(
+    session: ClusterSession, plan: ClusterPlan, path: str, *, is_serving: bool, keeps_auth: bool = False
+) -> Route:
+    """`keeps_auth`: the new cluster gets other users than the file's, and `plan` knows them. Raises Problem."""
     is_small, db = os.path.getsize(path) < _RESTORE_FACTOR * TIMING.small_data_mib * 2**20, None
     if not is_small and not is_serving:  # reading it may ask for a password
         with suppress(OpsError), open_view(path) as view:  # the verification of the file names the fault
             db = _describe(session, view)
+    if db is not None and keeps_auth:
+        db = _Db(db.size_bytes, db.series, has_auth=True, has_root=not plan.lacks_root)
     candidate = min(plan.joining_hosts, key=lambda host: bool(host.ssh)).name  # preferably on this machine
     return choose_route(plan, candidate, db, is_small=lambda: is_small, is_serving=is_serving)
 
@@ -185,5 +189,6 @@ def _releases(plan: ClusterPlan) -> dict[str, Release | None]:
 
 
 def _describe(session: ClusterSession, view: View) -> _Db:
-    has_auth = FileBuckets("", view).get(schema.AUTH, schema.AUTH_ENABLED) == b"\1"
-    return _Db(view.high_water * view.page_size, cluster_series(view), has_auth, has_root_role(session, view))
+    buckets = FileBuckets("", view)
+    has_auth = buckets.get(schema.AUTH, schema.AUTH_ENABLED) == b"\1"
+    return _Db(view.high_water * view.page_size, cluster_series(view), has_auth, has_root_role(session, buckets))

@@ -66,7 +66,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.yes": "Do not ask for confirmation",
     "flag.accept-risk": "With --yes, continue although the plan warns of a risk to the data",
     "flag.target": "Backup location: a directory, or an s3://, gs://, az:// or sftp:// URL (default: from the cluster file)",
-    "flag.identity": "File with the age private key for encrypted backups",
+    "flag.identity": "File with the age private key for encrypted backups; without recipients, new backups are encrypted for it",
     "flag.at": "Use the data as of this point (default: the latest)",
     "flag.limit": "Maximum number of results; 0 for no limit",
     "column.member": "member",

@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "du.volume.old": "old data of repairs",
     "du.volume.other": "other files",
     "du.no-volume": "Not checked: the volume, the WAL and the v2 data on the host of {name}: {reason}",
-    "du.v2": "Also {size} in {keys} keys of the v2 API, below {prefixes}. v3 clients do not see them, and backups do not contain them.",
+    "du.v2": "Also {size} in {keys} keys of the v2 API, below {prefixes}. v3 clients do not see them.",
     "du.v2-off": "The v2 API is off, so its clients get 404. etcd 3.4 and 3.5 serve it with --enable-v2: {command}",
     "du.no-v2": "Not checked: the keys of the v2 API: {reason}",
     "column.du-limit": "limited by",

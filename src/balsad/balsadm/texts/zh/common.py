@@ -66,7 +66,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.yes": "不询问确认",
     "flag.accept-risk": "与 --yes 同用：即使计划警告数据有风险也继续",
     "flag.target": "备份位置：目录，或 s3://、gs://、az://、sftp:// 地址（默认取自集群配置文件）",
-    "flag.identity": "用于解密备份的 age 私钥文件",
+    "flag.identity": "加密备份的 age 私钥文件；没有接收方时，新备份会用它加密",
     "flag.at": "使用该时间点的数据（默认：最新）",
     "flag.limit": "结果数量上限；0 表示不限",
     "column.member": "成员",

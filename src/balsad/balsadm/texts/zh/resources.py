@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "du.volume.old": "修复留下的旧数据",
     "du.volume.other": "其他文件",
     "du.no-volume": "未检查 {name} 主机上的卷、WAL 和 v2 数据：{reason}",
-    "du.v2": "另有 v2 API 的 {keys} 个键，共 {size}，位于 {prefixes} 之下。v3 客户端看不到它们，备份中也没有它们。",
+    "du.v2": "另有 v2 API 的 {keys} 个键，共 {size}，位于 {prefixes} 之下。v3 客户端看不到它们。",
     "du.v2-off": "v2 API 已关闭，其客户端会收到 404。etcd 3.4 和 3.5 可用 --enable-v2 开启：{command}",
     "du.no-v2": "未检查 v2 API 的键：{reason}",
     "column.du-limit": "限制方式",

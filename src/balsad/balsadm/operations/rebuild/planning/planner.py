@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Protocol
 
+from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -28,6 +29,7 @@ from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.placement import fingerprint
@@ -43,6 +45,7 @@ from balsad.balsadm.operations.rebuild.planning.source_report import ChosenSurvi
 from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving, unasked_urls
 from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_forgotten_members
+from balsad.balsadm.operations.rebuild.root_access import has_root_role
 from balsad.balsadm.operations.rebuild.route import (
     Route,
     choose_route,
@@ -55,6 +58,7 @@ from balsad.balsadm.operations.rebuild.sources.file import FileSource, SourceFil
 from balsad.balsadm.operations.rebuild.sources.interface import Workspace, refusing
 from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try
 from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
+from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
 from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.operations.rebuild.succession import revisions_on_hosts
@@ -76,6 +80,10 @@ class SnapshotSource:
     """What messages call it."""
     membership: Membership
     """The members that it lists."""
+    backups: BackupSettings
+    """They may show that the cluster had authentication."""
+    v2: V2State
+    """The keys of the v2 API in a backup."""
     leases: OldLeases | None = None
     """None if all keys with leases are restored."""
 
@@ -250,16 +258,23 @@ class RebuildPlanner:
         if not is_serving:  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
-        route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving)
+        if (auth := auth_to_keep(snapshot.path, self.cluster, plan.hosts, snapshot.backups)) is not None:
+            plan = replace(plan, lacks_root=not has_root_role(self.session, auth))
+            self.output.add_cost(Note("rebuild.keeps-auth", {}))
+        route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving, keeps_auth=auth is not None)
         self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
         if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
             self.output.find("v2-only", about=snapshot.name)
-        edit_db = None if snapshot.leases is None else snapshot.leases.leave_out
-        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, edit_db=edit_db), route)
+        file = SourceFile(snapshot.path, snapshot.name, leases=snapshot.leases, auth=auth, v2=snapshot.v2)
+        plan = self._make_data(plan, file, route)
         if snapshot.leases is not None:
             snapshot.leases.kept.save(self.journal)
         if plan.drops_v2_keys:
-            self.output.find("v2-left", about=snapshot.name, path=snapshot.name)
+            self.output.find(
+                "v2-stored-only" if snapshot.v2.saved else "v2-left", about=snapshot.name, path=snapshot.name
+            )
+        if plan.lacks_root:
+            self.output.find("root-lacking", severity="info")
         return plan
 
     # ---- shared by several sources

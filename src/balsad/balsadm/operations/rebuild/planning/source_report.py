@@ -60,7 +60,7 @@ class SourceReport:
         if not has_cluster_file or not log.has_known_revision:
             return
         try:
-            saved = stored_revision(BackupSettings(self.session, {}))
+            saved = stored_revision(BackupSettings(self.session, {}), with_queue=True)
         except Problem:  # `reached_revision` has already reported the unreadable target
             return
         if log.revision < saved:

@@ -9,8 +9,8 @@ result. The copy of a survivor takes the same path once its log is applied.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.base.state_dir import is_scratch_file
@@ -21,15 +21,20 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.member_data.archives import NEW_DB
-from balsad.balsadm.operations.member_data.db_metadata import revision_of
+from balsad.balsadm.operations.member_data.db_metadata import known_series, revision_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.interface import Source, quota_of, with_source_described, write_new_data
+from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
+from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
 from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, read_kept, supports_v2
+from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, read_state
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
+from balsad.server.offline.db_file import open_view
+from balsad.server.storage.bolt.tree import View
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,8 +50,12 @@ class SourceFile:
     """Whether it was salvaged from damaged files, and lacks writes."""
     salvaged_from: str = ""
     """The fingerprint of the files from which it was salvaged; empty if it was not."""
-    edit_db: Callable[[str], None] | None = None
-    """Changes the compacted db file in place. A restore leaves out the locks of earlier holders: old_leases.py."""
+    leases: OldLeases | None = None
+    """The rule for its keys with leases; None if all are kept."""
+    auth: StoredAuth | None = None
+    """The users that replace its own."""
+    v2: V2State = field(default_factory=V2State)
+    """The keys of the v2 API that a backup has beside it."""
     may_exceed_quota: bool = False
     """True for a survivor's intact data: a full cluster is better than none."""
 
@@ -86,8 +95,11 @@ def make_from_file(plan: ClusterPlan, source: SourceFile, directory: str) -> Clu
         compact_source(
             source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
         )
-        if source.edit_db is not None:
-            source.edit_db(db)
+        added = () if source.leases is None else source.leases.apply(db)
+        if source.auth is not None:
+            source.auth.write(db)
+            with open_view(db) as view:  # so that the data gate does not announce the loss of these users
+                plan = replace(plan, source_mark=replace(plan.mark, state=_with_users(plan.mark.state, view)))
     if not source.may_exceed_quota:
         require_quota(db, source.name, quota_bytes)
     on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
@@ -95,7 +107,13 @@ def make_from_file(plan: ClusterPlan, source: SourceFile, directory: str) -> Clu
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
 
     v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
-    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=plan.applied_log[1])
+    if source.leases is not None:
+        v2 = source.leases.apply_v2(v2)
+    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=plan.applied_log[1], added=added)
+
+
+def _with_users(state: StateMark, view: View) -> StateMark:
+    return replace(read_state(view).auth, lease_digest=state.lease_digest)
 
 
 def _read_v2_keys(
@@ -103,9 +121,11 @@ def _read_v2_keys(
 ) -> tuple[V2State, bool]:
     """Return the keys of the v2 API that the new members get, and whether any others are left behind.
 
-    They are not in a db file, so only a whole data dir can supply them.
+    They are not in a db file, so only a whole data dir or a backup can supply them.
     """
     data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
     if data_dir and supports_v2(plan.former_version):
         return carried_over(data_dir, hosts)
-    return V2State(), False
+    if source.v2.saved and not all(map(supports_v2, [plan.former_version, *known_series(hosts)])):
+        return V2State(), True  # a member runs a release that would not start with them
+    return source.v2, False

@@ -43,6 +43,7 @@ from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.balsadm.survey.write_loss.snapshot_mark import read_mark
+from balsad.client.messages import KeyValue
 from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_file import open_view
 
@@ -199,6 +200,7 @@ def write_new_data(
     drops_v2_keys: bool,
     source_index: int,
     patched: PatchedDb | None = None,
+    added: Sequence[KeyValue] = (),
 ) -> ClusterPlan:
     """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem."""
     record_kept(directory, v2)
@@ -214,6 +216,7 @@ def write_new_data(
         earlier_marks=marks,
         source_index=source_index,
         patched=patched,
+        added=added,
         rebuild=plan.record,
         skipped_billions=int(plan.may_follow_rebuild),
     )

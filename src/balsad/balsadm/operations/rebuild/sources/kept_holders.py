@@ -4,12 +4,14 @@
     has got another holder, or was released            refused               a warning
     has gone with its lease, as when a client stops    a warning             a warning
 
-A cache with long leases changes all the time, and a refusal would never let its restore end.
+A cache with long leases changes all the time, and a refusal would never let its restore end. Any change of
+Patroni's `leader` or `sync` is refused.
 
 The file HOLDERS, beside the journal, has the source's time, and for each key: its name in base64, its lease, its create
-revision, the lease's TTL, and whether the cluster had it with this holder at the time of the plan.
+revision, the lease's TTL, and whether the cluster had it with this holder at the time of the plan. `unchanged`, which
+may be absent, has Patroni's keys with their mod revisions.
 
-    {"time_s": 1798896771.5, "keys": [["L3BnL2xlYWRlcg==", 7587, 41, 30, true]]}
+    {"time_s": 1798896771.5, "keys": [["L3BnL2xlYWRlcg==", 7587, 41, 30, true]], "unchanged": [["L3BnL3N5bmM=", 57]]}
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from __future__ import annotations
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Coroutine, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
@@ -65,13 +67,18 @@ class KeptHolders:
     time_s: float | None
     """When the source was last known to be current."""
     keys: Sequence[KeptKey]
+    unchanged: Mapping[bytes, int] = field(default_factory=dict)
+    """The keys that must still have these mod revisions; 0 for an absent one."""
 
     def save(self, journal: Journal) -> None:
         """Raises Problem."""
-        if self.keys:
+        if self.keys or self.unchanged:
             rows = [[b64encode(key.key).decode(), *key.holder, key.ttl_s, key.is_held] for key in self.keys]
+            stored: dict[str, object] = {"time_s": self.time_s, "keys": rows}
+            if self.unchanged:
+                stored["unchanged"] = [[b64encode(key).decode(), at] for key, at in self.unchanged.items()]
             with os_errors_as("system", path=journal.path(HOLDERS)):
-                replace_file(journal.path(HOLDERS), json.dumps({"time_s": self.time_s, "keys": rows}).encode())
+                replace_file(journal.path(HOLDERS), json.dumps(stored).encode())
 
     @classmethod
     def load(cls, journal: Journal) -> KeptHolders | None:
@@ -79,7 +86,7 @@ class KeptHolders:
         try:
             stored = json.loads(Path(journal.path(HOLDERS)).read_bytes())
             keys = [KeptKey(b64decode(key), Holder(lease, at), *rest) for key, lease, at, *rest in stored["keys"]]
-            return cls(stored["time_s"], keys)
+            return cls(stored["time_s"], keys, {b64decode(key): at for key, at in stored.get("unchanged", ())})
         except FileNotFoundError:
             return cls(None, ())
         except (OSError, ValueError, KeyError, TypeError):
@@ -88,21 +95,27 @@ class KeptHolders:
     def compare(self, cluster: ClusterClient, new_cluster_id: str = "") -> HolderChanges | None:
         """None if the old cluster cannot be read."""
         keys = [key for key in self.keys if may_be_lock(key.key)]
+        names = [*(key.key for key in keys), *self.unchanged]
 
         async def read(client: Client) -> HolderChanges | None:
-            header = (await client.kv.get(keys[0].key, count_only=True, timeout=CALL_S)).header
+            header = (await client.kv.get(names[0], count_only=True, timeout=CALL_S)).header
             if f"{header.cluster_id:x}" == new_cluster_id:
                 return None
-            return self._changes(keys, *await read_holders(client, {key.key: key.holder for key in keys}))
+            changes = self._changes(keys, *await read_holders(client, {key.key: key.holder for key in keys}))
+            now = await LiveState(client, header.revision).load(list(self.unchanged))
+            rewritten = {
+                key for key, at in self.unchanged.items() if at != (now[key].mod_revision if key in now else 0)
+            }
+            return changes._replace(locks=sorted(rewritten.union(changes.locks)))
 
-        return ask_cluster(cluster, read) if keys else HolderChanges([], [])
+        return ask_cluster(cluster, read) if names else HolderChanges([], [])
 
     def _changes(self, keys: Sequence[KeptKey], present: Mapping[bytes, Holder], live: Set[int]) -> HolderChanges:
         changes, age_s = HolderChanges([], []), max(UNDATED_AGE_S, age_since(self.time_s))
         for key, holder, ttl_s, was_held in keys:
             if present.get(key) == holder or (key not in present and not was_held):
                 continue
-            is_short = judge_lease(holder, None, ttl_s=ttl_s, age_s=age_s).is_left_out
+            is_short = judge_lease(key, holder, None, ttl_s=ttl_s, age_s=age_s).is_left_out
             is_given_up = key in present or holder.lease in live
             (changes.locks if is_short and is_given_up else changes.others).append(key)
         return changes

@@ -1,23 +1,28 @@
-"""Applies the rule for keys with leases (history/lease_rule.py) to the db file of a restored cluster.
+"""Applies the rules for keys with leases (history/lease_rule.py) and for Patroni (history/patroni.py) to the db file
+of a restored cluster.
 
 A key that is left out is removed from the file. So is its lease, with any other keys, if the key has another holder now
-or was the lease's last: the old holder then learns at its next renewal that it holds nothing. A rebuild from a survivor
-goes back to nothing, and does not use this. kept_holders.py checks that the verdicts are still true later.
+or was the lease's last: the old holder then learns at its next renewal that it holds nothing. The keys of the present
+holders are added, with their leases. A rebuild from a survivor goes back to nothing, and does not use this.
+kept_holders.py checks that the verdicts are still true later.
 """
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import closing
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.history import patroni
 from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.key_groups import name_keys
-from balsad.balsadm.history.lease_rule import Holder, LeaseVerdict, age_since, judge_lease
+from balsad.balsadm.history.lease_rule import Holder, LeaseVerdict, age_since, is_lock_of, judge_lease
 from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.operations.rebuild.sources.kept_holders import (
     KeptHolders,
     KeptKey,
@@ -25,86 +30,122 @@ from balsad.balsadm.operations.rebuild.sources.kept_holders import (
     may_be_lock,
     read_holders,
 )
+from balsad.balsadm.operations.rebuild.sources.leased_rows import LeasedRows, edit_leased_rows, read_leased_rows
+from balsad.balsadm.operations.rebuild.sources.present_keys import PresentKeys, read_present_keys
 from balsad.balsadm.output.report import Detail, Indented
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Note
 from balsad.client import Client
-from balsad.server.lease.lessor import decode_lease, lease_key
-from balsad.server.offline.db_file import open_view
-from balsad.server.offline.db_store import FileBuckets
-from balsad.server.offline.scan_disk import ScanDisk
-from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import schema
-from balsad.server.storage.backend import Backend
+from balsad.client.messages import KeyValue
 
-_REASONS: Final = {LeaseVerdict.OTHER_HOLDER: "leases.other-holder", LeaseVerdict.RUN_OUT: "leases.run-out"}
+_REASONS: Final = {
+    LeaseVerdict.OTHER_HOLDER: "leases.other-holder",
+    LeaseVerdict.RELEASED: "leases.released",
+    LeaseVerdict.RUN_OUT: "leases.run-out",
+}
 _WITH_LEASE: Final = "leases.with-lease"
-_LEADER_SUFFIX: Final = b"/leader"
-"""Of Patroni's leader key. Without that key, a standby wins the election if the primary is restarting."""
+_V2_START_S: Final = 60
+"""A TTL of the v2 API runs from the plan, and not from the start of the new cluster."""
+_Verdicts = dict[bytes, LeaseVerdict]
 
 
-class _LeasedKeys(NamedTuple):
-    """Of a db file."""
+@dataclass(slots=True)
+class _Edits:
+    """How the restored keys and leases differ from the source's."""
 
-    ttls: dict[int, int]
-    holders: dict[bytes, Holder]
-    rows: dict[bytes, bytes]
-    last_row: bytes
+    removed: set[bytes] = field(default_factory=set)
+    added: dict[bytes, KeyValue] = field(default_factory=dict)
+    granted: dict[int, int] = field(default_factory=dict)
+    """The TTL of each added lease."""
 
 
 class OldLeases:
     """The keys with leases of one restore, whose source was last current at `time_s`. All methods raise Problem."""
 
-    def __init__(self, output: Reporter, cluster: ClusterClient | None, time_s: float | None) -> None:
-        """`cluster` is None if the command does not contact it."""
+    def __init__(
+        self, output: Reporter, cluster: ClusterClient | None, time_s: float | None, *, is_deferred: bool = False
+    ) -> None:
+        """`cluster` is None if the command does not contact it.
+
+        `is_deferred`: the data is installed at an unknown time, when the present holders may be former ones too.
+        """
         self.kept = KeptHolders(time_s, ())
         self._output = output
         self._cluster = cluster
         self._time_s = time_s
+        self._is_deferred = is_deferred
 
-    def leave_out(self, db: str) -> None:
-        """Edit a compacted db file in place, and add what it loses to the plan."""
+    def apply(self, db: str) -> list[KeyValue]:
+        """Edit a compacted db file in place, and add that to the plan. Returns the keys that are still to be added."""
         with reading(db):
-            old = _read_leases(db)
-        if not old.holders:
-            return
-        verdicts = None
+            old = read_leased_rows(db)
+        old_scopes = patroni.find_scopes(old.patroni_values)
+        read = None
         if self._cluster is not None:
-            verdicts = ask_cluster(self._cluster, lambda client: self._judge_with_cluster(client, old))
-        if verdicts is None:
-            self._output.add_cost(Note("leases.holders-unknown", {}))
-            verdicts = self._judge(old, {})
+            read = ask_cluster(self._cluster, lambda client: self._read_cluster(client, old, old_scopes))
+        verdicts, present = read or (self._judge(old, {}), PresentKeys(scopes=old_scopes))
 
-        moved = (key for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER)
-        taken = {old.holders[key].lease for key in moved if may_be_lock(key)}
+        edits = _Edits()
+        for key, kv in present.held.items():
+            edits.granted[kv.lease] = present.ttls[kv.lease]
+            if verdicts.get(key) is not LeaseVerdict.SAME_HOLDER:
+                edits.added[key] = kv
+        held = [
+            KeptKey(key, Holder(kv.lease, kv.create_revision), present.ttls[kv.lease], is_held=True)
+            for key, kv in edits.added.items()
+        ]
+        for scope in sorted(present.scopes):
+            self._restore_patroni(scope, old, present, edits)
+
+        taken = _former_holders(old, verdicts, present, is_read=read is not None) - edits.granted.keys()
         left_out: dict[str, list[bytes]] = {reason: [] for reason in (*_REASONS.values(), _WITH_LEASE)}
         kept = []
         for key, holder in sorted(old.holders.items()):
+            if key in edits.added or key in edits.removed:
+                continue
             if verdicts[key].is_left_out or holder.lease in taken:
                 left_out[_REASONS.get(verdicts[key], _WITH_LEASE)].append(key)
             else:
                 kept.append(KeptKey(key, holder, old.ttls.get(holder.lease), not verdicts[key].is_returning))
-        self.kept = KeptHolders(self._time_s, kept)
+        self.kept = KeptHolders(self._time_s, [*kept, *held], _deciding_revisions(present) if read else {})
 
-        if removed := [key for keys in left_out.values() for key in keys]:
-            ended = {old.holders[key].lease for key in removed} - {key.holder.lease for key in kept}
+        removed = {*edits.removed, *edits.added, *(key for keys in left_out.values() for key in keys)}
+        lost_holders = {old.holders[key].lease for key in removed if key in old.holders}
+        ended = (lost_holders | taken) - {key.holder.lease for key in kept} - edits.granted.keys()
+        if removed or ended:
             with reading(db):
-                _remove(db, [old.rows[key] for key in removed], ended, old.last_row)
-            self._report(left_out)
-            self._warn("finding.leases-unnoticed", [key for key in removed if old.holders[key].lease not in ended])
+                edit_leased_rows(db, old, removed=removed, ended=ended, granted=edits.granted)
+
+        if count := len(removed & old.holders.keys()):
+            self._output.result["leased"] = count
+        self._report(left_out, [key.key for key in held])
+        unnoticed = (key for keys in left_out.values() for key in keys if old.holders[key].lease not in ended)
+        self._warn("finding.leases-unnoticed", list(unnoticed))
         self._warn("finding.leases-return", [key.key for key in kept if not key.is_held])
+        return list(edits.added.values())
+
+    def apply_v2(self, keys: V2State) -> V2State:
+        """Apply Patroni's rule to the keys of the v2 API. All others keep their times of expiry."""
+        values, removed, added = keys.client_values(), [], []
+        for scope in sorted(patroni.find_scopes(values)):
+            _, left_out, barrier = patroni.restore_scope(scope, values, {})
+            assert barrier is not None
+            barrier = barrier._replace(ttl_s=barrier.ttl_s + _V2_START_S)
+            removed += left_out
+            added.append(barrier)
+            self._report_barrier(scope, barrier)
+        return keys.edited(removed, added) if added else keys
 
     def require_same_holders(self) -> None:
         """Refuse if a lock that the plan keeps has changed hands since, for example during the confirmation prompt."""
         if self._cluster is not None and (changes := self.kept.compare(self._cluster)) and changes.locks:
             raise Problem("lock-changed-hands", code=REFUSED, keys=name_keys(changes.locks))
 
-    def _judge(
-        self, old: _LeasedKeys, present: Mapping[bytes, Holder], mistakes: Collection[bytes] = ()
-    ) -> dict[bytes, LeaseVerdict]:
+    def _judge(self, old: LeasedRows, present: Mapping[bytes, Holder], mistakes: Collection[bytes] = ()) -> _Verdicts:
         age_s, verdicts = age_since(self._time_s), {}
         for key, holder in old.holders.items():
             verdicts[key] = judge_lease(
+                key,
                 holder,
                 present.get(key),
                 ttl_s=old.ttls.get(holder.lease),
@@ -113,60 +154,72 @@ class OldLeases:
             )
         return verdicts
 
-    async def _judge_with_cluster(self, client: Client, old: _LeasedKeys) -> dict[bytes, LeaseVerdict]:
-        present, live = await read_holders(client, old.holders)
-        verdicts = self._judge(old, present)
+    async def _read_cluster(
+        self, client: Client, old: LeasedRows, old_scopes: set[bytes]
+    ) -> tuple[_Verdicts, PresentKeys]:
+        holders, live = await read_holders(client, old.holders)
+        verdicts = self._judge(old, holders)
         doubtful = {
-            key: holder
-            for key, holder in old.holders.items()
-            if verdicts[key] is LeaseVerdict.RUN_OUT and holder.lease in live
+            key: holder for key, holder in old.holders.items() if verdicts[key].may_be_released and holder.lease in live
         }
-        if not doubtful:
-            return verdicts
-        revision = max(int.from_bytes(old.rows[key][:8]) for key in doubtful)  # all of them existed then
-        return self._judge(old, present, await deleted_in_bulk(client, doubtful, revision, b""))
+        if doubtful:
+            revision = max(int.from_bytes(old.rows[key][:8]) for key in doubtful)  # all of them existed then
+            verdicts = self._judge(old, holders, await deleted_in_bulk(client, doubtful, revision, b""))
+        if self._is_deferred:
+            return verdicts, PresentKeys(scopes=old_scopes)
+        new_holders = {holders[key].lease for key in _moved(verdicts)}
+        return verdicts, await read_present_keys(client, new_holders, old_scopes)
 
-    def _report(self, left_out: Mapping[str, Sequence[bytes]]) -> None:
+    def _restore_patroni(self, scope: bytes, old: LeasedRows, present: PresentKeys, edits: _Edits) -> None:
+        values = {key: kv.value for key, kv in present.patroni_keys.items() if kv.value}
+        changes = patroni.restore_scope(scope, old.patroni_values, values)
+        for key in changes.left_out:
+            edits.removed.add(key)
+            edits.added.pop(key, None)  # the barrier of an earlier restore
+        for key in changes.present:
+            if not present.patroni_keys[key].lease and values[key] != old.patroni_values.get(key):
+                edits.added[key] = present.patroni_keys[key]  # a key with a lease is among the held ones
+        if (barrier := changes.barrier) is not None:
+            lease = secrets.randbits(62) + 1
+            edits.granted[lease] = barrier.ttl_s
+            edits.added[barrier.key] = KeyValue(key=barrier.key, value=barrier.value, lease=lease, version=1)
+            self._report_barrier(scope, barrier)
+
+    def _report_barrier(self, scope: bytes, barrier: patroni.Barrier) -> None:
+        self._output.add_cost(Note("leases.election-waits", {"scope": shown_key(scope), "seconds": barrier.ttl_s}))
+
+    def _report(self, left_out: Mapping[str, Sequence[bytes]], held: Sequence[bytes]) -> None:
         output = self._output
-        output.result["leased"] = sum(map(len, left_out.values()))
-        output.add_cost(Note("leases.left-out", {}))
+        if held:
+            output.add_cost(Note("leases.present-holders", {"count": len(held), "keys": name_keys(held)}))
+        if any(left_out.values()):
+            output.add_cost(Note("leases.left-out", {}))
         for reason, keys in left_out.items():
             if keys:
                 output.add_cost(Indented(Note(reason, {"count": len(keys), "prefixes": name_keys(keys)})))
                 output.add_cost(*(Detail(Indented(Indented(shown_key(key)))) for key in keys))
-        if leaders := [key for keys in left_out.values() for key in keys if key.endswith(_LEADER_SUFFIX)]:
-            output.add_cost(Note("leases.new-election", {"keys": name_keys(leaders)}))
 
     def _warn(self, text_id: str, keys: Sequence[bytes]) -> None:
         if locks := list(filter(may_be_lock, keys)):
             self._output.add_cost(Note(text_id, {"count": len(locks), "keys": name_keys(locks)}))
 
 
-def _read_leases(db: str) -> _LeasedKeys:
-    holders: dict[bytes, Holder] = {}
-    rows: dict[bytes, bytes] = {}
-    row = b""
-    with open_view(db, ScanDisk()) as view:
-        leases = (decode_lease(bytes(value)) for _, value in FileBuckets("", view).scan(schema.LEASE, b"", None))
-        ttls = {lease: ttl_s for lease, ttl_s, _ in leases}
-        for data, at, key_sizes, value_sizes in view.batches(schema.KEY) if ttls else ():
-            for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
-                row, at = data[at : at + key_size], at + key_size + value_size
-                kv = KeyValue.FromString(data[at - value_size : at])
-                if kv.lease:
-                    holders[kv.key], rows[kv.key] = Holder(kv.lease, kv.create_revision), row
-                elif holders:
-                    holders.pop(kv.key, None)
-    return _LeasedKeys(ttls, holders, rows, row)
+def _moved(verdicts: _Verdicts) -> list[bytes]:
+    return [key for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER and may_be_lock(key)]
 
 
-def _remove(db: str, rows: Sequence[bytes], leases: Collection[int], last_row: bytes) -> None:
-    with closing(Backend.open(ScanDisk(), db, appends=True)) as backend:
-        for row in rows:
-            if row == last_row:  # an empty row keeps the file's revision, like the one that raises it
-                backend.put(schema.KEY, row, b"")
-            else:
-                backend.delete(schema.KEY, row)
-        for lease in leases:
-            backend.delete(schema.LEASE, lease_key(lease))
-        backend.commit()
+def _former_holders(old: LeasedRows, verdicts: _Verdicts, present: PresentKeys, *, is_read: bool) -> set[int]:
+    """The old leases whose owners may believe that they hold a lock which the restored cluster does not give them."""
+    leases = {old.holders[key].lease for key in _moved(verdicts)}
+    if not is_read:
+        leases.update(old.holders[key].lease for key, verdict in verdicts.items() if verdict is LeaseVerdict.RELEASED)
+    for lease, keys in present.attached.items():
+        if lease in old.ttls and any(is_lock_of(key, lease) and key not in old.holders for key in keys):
+            leases.add(lease)
+    return leases
+
+
+def _deciding_revisions(present: PresentKeys) -> dict[bytes, int]:
+    """The mod revisions of the keys that say which Patroni node has all rows; 0 for an absent one."""
+    keys = (scope + name for scope in sorted(present.scopes) for name in (patroni.LEADER, patroni.SYNC))
+    return {key: present.patroni_keys[key].mod_revision if key in present.patroni_keys else 0 for key in keys}

@@ -1,0 +1,85 @@
+"""Reads and edits the leases of a compacted db file, and the keys on which old_leases.py decides."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing
+from dataclasses import dataclass, field
+
+from balsad.balsadm.history import patroni
+from balsad.balsadm.history.lease_rule import Holder
+from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
+from balsad.server.offline.db_file import open_view
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.offline.scan_disk import ScanDisk
+from balsad.server.proto.kv_pb2 import KeyValue
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.tree import View
+
+
+@dataclass(slots=True)
+class LeasedRows:
+    ttls: dict[int, int]
+    holders: dict[bytes, Holder] = field(default_factory=dict)
+    patroni_values: dict[bytes, bytes] = field(default_factory=dict)
+    """Of the keys that may be Patroni's."""
+    rows: dict[bytes, bytes] = field(default_factory=dict)
+    """Where the keys of both kinds are stored."""
+    last_row: bytes = b""
+
+
+def read_leased_rows(db: str) -> LeasedRows:
+    with open_view(db, ScanDisk()) as view:
+        leases = (decode_lease(bytes(value)) for _, value in FileBuckets("", view).scan(schema.LEASE, b"", None))
+        found = LeasedRows({lease: ttl_s for lease, ttl_s, _ in leases})
+        if not found.ttls and not _mentions(view, b"/" + patroni.INITIALIZE):
+            return found
+        for row, kv in _rows(view):
+            found.last_row, key = row, kv.key
+            if kv.lease:
+                found.holders[key], found.rows[key] = Holder(kv.lease, kv.create_revision), row
+            if kv.create_revision and patroni.may_belong(key):  # a tombstone has no create revision
+                found.patroni_values[key], found.rows[key] = kv.value, row
+    return found
+
+
+def edit_leased_rows(
+    db: str,
+    found: LeasedRows,
+    *,
+    removed: Collection[bytes],
+    ended: Collection[int],
+    granted: Mapping[int, int],
+) -> None:
+    """Remove keys, which need not exist, and leases. `granted` has the TTL of each lease to add."""
+    rows, last_row = [found.rows[key] for key in removed if key in found.rows], found.last_row
+    if len(rows) < len(removed):
+        with open_view(db, ScanDisk()) as view:
+            rows = []
+            for last_row, kv in _rows(view):
+                if kv.key in removed:
+                    rows.append(last_row)
+    with closing(Backend.open(ScanDisk(), db, appends=True)) as backend:
+        for row in rows:
+            backend.delete(schema.KEY, row)
+            if row == last_row:  # an empty row keeps the file's revision, like the one that raises it
+                backend.put(schema.KEY, schema.encode_revision(*schema.decode_revision(row)[:2]), b"")
+        for lease in ended:
+            backend.delete(schema.LEASE, lease_key(lease))
+        for lease, ttl_s in granted.items():
+            backend.put(schema.LEASE, lease_key(lease), encode_lease(Lease(lease, ttl_s)))
+        backend.commit()
+
+
+def _rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
+    for data, at, key_sizes, value_sizes in view.batches(schema.KEY):
+        for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
+            row, at = data[at : at + key_size], at + key_size + value_size
+            yield row, KeyValue.FromString(data[at - value_size : at])
+
+
+def _mentions(view: View, text: bytes) -> bool:
+    """Search the rows without decoding them."""
+    batches = view.batches(schema.KEY)
+    return any(data.find(text, at, at + sum(keys) + sum(values)) >= 0 for data, at, keys, values in batches)

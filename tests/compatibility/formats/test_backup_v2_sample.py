@@ -1,0 +1,23 @@
+"""A full backup with keys of the v2 API."""
+
+import shutil
+
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.history.v2_keys import V2State
+from tests.kit.samples import FORMAT_SAMPLES
+
+DAY_NS = 86400 * 10**9
+
+
+def test_its_keys_are_restored_until_they_expire(tmp_path):
+    archive = Archive(DirectoryTarget(str(shutil.copytree(FORMAT_SAMPLES / "backup" / "v2_keys", tmp_path / "target"))))
+    (backup,) = archive.backups()
+
+    def keys_at(time_ns):
+        return V2State(archive.read_v2(backup, (), time_ns).saved).client_values()
+
+    taken_ns = backup.manifest.time_ms * 10**6
+    assert backup.is_complete
+    assert keys_at(taken_ns) == {b"/net/config": b"10.244.0.0/16", b"/net/subnets/a": b"host-a"}
+    assert keys_at(taken_ns + DAY_NS) == {b"/net/config": b"10.244.0.0/16"}
