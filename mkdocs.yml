@@ -32,6 +32,7 @@ not_in_nav: "*.zh.md"
 nav:
   - Overview: index.md
   - Tutorial: tutorial.md
+  - How it works: how-it-works.md
   - 中文: index.zh.md
   - Set up:
       - guides/install.md

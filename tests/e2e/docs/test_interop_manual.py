@@ -103,11 +103,11 @@ def test_tls_and_authentication_are_enabled_as_described(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
-def test_the_upgrade_guide_finds_a_refused_certificate(tmp_path):
+def test_the_changelogs_script_finds_a_refused_certificate(tmp_path):
     certificates = shell_blocks("guides/secure-server.md")[0]
     weaken = "openssl req -new -key app-key.pem -subj /CN=app |"
     weaken += " openssl x509 -req -sha224 -CA ca.pem -CAkey ca-key.pem -extfile app.ext -out app.pem\n"
-    script = certificates + weaken + shell_blocks("guides/upgrade-balsad.md")[0]
+    script = certificates + weaken + shell_blocks(ROOT / "CHANGELOG.md")[-1]
     done = run_on_free_ports(script, (32379, 32380), tmp_path)
     assert re.findall(r"refused: (\w+)", done.stdout) == ["app"], done.stderr
     assert "rejected connection" in (tmp_path / "trial.log").read_text()
