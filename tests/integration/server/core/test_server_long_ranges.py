@@ -11,7 +11,9 @@ import pytest
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.core.kv.ranges import LargeResponseCache, execute_range
+from balsad.server.core.reads import response_plan
 from balsad.server.core.reads.long_ranges import LongRanges
+from balsad.server.core.reads.read_views import ReadViews
 from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters import server_kit
@@ -105,6 +107,27 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             response = rpc.RangeResponse.FromString(call.messages[0])
             assert response.count == KEYS - 400 + 2
 
+    in_loop(scenario())
+
+
+@pytest.mark.parametrize("allowance_bytes", [0, 20_000, 1 << 30])
+def test_a_range_is_sorted_in_as_many_runs_as_the_memory_requires(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, allowance_bytes: int
+) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            parts, allowance = harness.member.service.parts, response_plan.Allowance(allowance_bytes)
+            views = ReadViews(parts.store, parts.store.backend)
+            for request in ASKED:
+                plan = response_plan.ResponsePlan(parts.store, views, allowance, [request], SLICE)
+                list(plan.plan_range(parts.header.at(plan.revision)))
+
+                assert b"".join(map(plan.encode, plan.pieces)) == execute_range(parts.store, request, parts.header.at)
+                plan.close()
+                assert allowance.bytes_left == allowance_bytes
+
+    monkeypatch.setattr(response_plan, "SLICE_BYTES", 4000)
     in_loop(scenario())
 
 

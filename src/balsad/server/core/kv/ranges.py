@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 _NONE, _ASCEND, _DESCEND = 0, 1, 2
 DESCEND: Final = _DESCEND
 BY_KEY: Final = 0
+BY_VALUE: Final = 4
 _KEY, _VERSION, _CREATE, _MOD, _VALUE = 0, 1, 2, 3, 4
 
 

@@ -14,10 +14,12 @@ from __future__ import annotations
 import heapq
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.base.merge_sort import MergeSort
 from balsad.server.core.kv.execute import holds_for, reads_values
-from balsad.server.core.kv.ranges import BY_KEY, DESCEND, fetched, order_of, pass_filters, sort_keys_of
+from balsad.server.core.kv.ranges import BY_KEY, BY_VALUE, DESCEND, fetched, order_of, pass_filters, sort_keys_of
 from balsad.server.core.kv.requests import Compare
 from balsad.server.core.kv.responses import (
     RANGE_TAG,
@@ -27,7 +29,7 @@ from balsad.server.core.kv.responses import (
     range_rows_size,
     response_head,
 )
-from balsad.server.mvcc.key_value import value_of, without_value
+from balsad.server.mvcc.key_value import without_value
 from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.proto import rpc_pb2
 
@@ -46,6 +48,8 @@ _LARGE_ROW_BYTES: Final = 4 << 10
 _SCANNED_PER_READ: Final = 4
 """Number of keys that are scanned in the time of reading one."""
 _MERGED_RUNS: Final = 8
+_SORT_ENTRY_BYTES: Final = 80
+"""The memory for sorting one row, without its value."""
 
 
 @dataclass(slots=True)
@@ -57,7 +61,7 @@ class Rows:
 
 @dataclass(slots=True)
 class Allowance:
-    """Bytes that all plans together may still keep encoded."""
+    """Bytes that all plans together may still keep, encoded or for sorting."""
 
     bytes_left: int
 
@@ -87,8 +91,7 @@ class ResponsePlan:
         for _, job in self._ranges:
             job.close()
         self._views.close(self.view)
-        self._allowance.bytes_left += self._kept_bytes
-        self._kept_bytes = 0
+        self._keep(-self._kept_bytes)
         self.pieces = []
 
     def encode(self, piece: bytes | Rows) -> bytes:
@@ -182,42 +185,70 @@ class ResponsePlan:
         return True
 
     def _sort(self, request: rpc_pb2.RangeRequest, rows: Rows) -> Generator[None, None, Rows]:
-        """A stable merge sort of positions, which has only a few values in memory."""
+        """A stable merge sort of positions. A run has as many rows as the allowance has memory for."""
         target, is_descending = request.sort_target, order_of(request) == DESCEND
+        wanted = request.limit + 1 if request.limit > 0 else len(rows.keys)
 
         def sort_key(at: int) -> Any:
-            if target != rpc_pb2.RangeRequest.VALUE:
-                return sort_keys_of(target, [], [rows.metas[at]]) or []
-            kv = self.view.load(rows.keys[at], rows.metas[at])
-            self._slice_bytes += len(kv)
-            return value_of(kv)
+            kvs = [self.view.load(rows.keys[at], rows.metas[at])] if target == BY_VALUE else []
+            self._slice_bytes += sum(map(len, kvs))
+            return sort_keys_of(target, kvs, [rows.metas[at]]) or []
 
         runs: list[list[int]] = []
-        batch: dict[int, Any] = {}
-        for at in range(len(rows.keys)):
-            batch[at] = sort_key(at)
-            if self._ends_slice(1) or at + 1 == len(rows.keys):
-                runs.append(sorted(batch, key=batch.__getitem__, reverse=is_descending))
-                batch = {}
-                yield
-        width = _MERGED_RUNS if target == rpc_pb2.RangeRequest.VALUE else len(runs)
-        while len(runs) > width:
-            groups, runs = [runs[start : start + width] for start in range(0, len(runs), width)], []
+        start = 0
+        while start < len(rows.keys):
+            run = yield from self._sort_run(target, -1 if is_descending else 1, rows, start)
+            start += len(run)
+            runs.append(run[:wanted])
+        width = _MERGED_RUNS if target == BY_VALUE else len(runs)
+        while len(runs) > 1:
+            groups, runs = [runs[first : first + width] for first in range(0, len(runs), width)], []
             for group in groups:
                 runs.append([])
-                for at in heapq.merge(*group, key=sort_key, reverse=is_descending):
+                for at in islice(heapq.merge(*group, key=sort_key, reverse=is_descending), wanted):
                     runs[-1].append(at)
                     if self._ends_slice(1):
                         yield
         ordered = Rows([], [], rows.keys_only)
-        for at in heapq.merge(*runs, key=sort_key, reverse=is_descending):
-            ordered.keys.append(rows.keys[at])
-            ordered.metas.append(rows.metas[at])
-            if 0 < request.limit < len(ordered.keys):
-                break
-            if self._ends_slice(1):
-                yield
+        order, at_once = runs[0] if runs else [], self._at_once * _SCANNED_PER_READ
+        for start in range(0, len(order), at_once):
+            positions = order[start : start + at_once]
+            ordered.keys += [rows.keys[at] for at in positions]
+            ordered.metas += [rows.metas[at] for at in positions]
+            yield
         return ordered
+
+    def _sort_run(self, target: int, direction: int, rows: Rows, start: int) -> Generator[None, None, list[int]]:
+        """Sort the rows from `start` on that fit into memory; returns their positions."""
+        entries: list[tuple[Any, int]] = []
+        run_bytes = 0
+        while start < len(rows.keys) and (run_bytes < SLICE_BYTES or self._allowance.bytes_left > 0):
+            kvs = self._load_piece(rows, start) if target == BY_VALUE else []
+            metas = rows.metas[start : start + (len(kvs) or self._at_once)]
+            # The position breaks ties, so that equal rows stay in the order of their keys in both directions.
+            for sort_key in sort_keys_of(target, kvs, metas) or [0] * len(metas):
+                entries.append((sort_key, direction * start))
+                start += 1
+            size = sum(map(len, kvs)) + len(metas) * _SORT_ENTRY_BYTES
+            run_bytes += size
+            self._keep(size)
+            if self._ends_slice(len(metas)):
+                yield
+        sort = MergeSort(entries)
+        while not sort.step(self._at_once * _SCANNED_PER_READ):
+            yield
+        positions: list[int] = []
+        for chunk in sort.chunks[::direction]:
+            positions += [abs(entry[1]) for entry in chunk[::direction]]
+            if self._ends_slice(len(chunk) // _SCANNED_PER_READ):
+                yield
+        self._keep(-run_bytes)
+        return positions
+
+    def _keep(self, size: int) -> None:
+        """Charge the allowance, or refund it with a negative size."""
+        self._allowance.bytes_left -= size
+        self._kept_bytes += size
 
     def _measure(self, rows: Rows) -> Iterator[None]:
         start = 0
@@ -227,23 +258,29 @@ class ResponsePlan:
             if self._ends_slice(count):
                 yield
 
-    def _add_piece(self, rows: Rows, start: int) -> int:
-        """Add the piece that begins with this row; returns its number of rows."""
+    def _load_piece(self, rows: Rows, start: int) -> list[bytes]:
+        """The KeyValues from this row on, about PIECE_BYTES of them."""
         kvs: list[bytes] = []
         loaded_bytes = 0
         for at in range(start, min(len(rows.keys), start + self._at_once)):
             kv = self.view.load(rows.keys[at], rows.metas[at])
-            kvs.append(without_value(kv) if rows.keys_only else kv)
+            kvs.append(kv)
             loaded_bytes += len(kv)
             if loaded_bytes >= PIECE_BYTES:
                 break
         self._slice_bytes += loaded_bytes
+        return kvs
+
+    def _add_piece(self, rows: Rows, start: int) -> int:
+        """Add the piece that begins with this row; returns its number of rows."""
+        kvs = self._load_piece(rows, start)
+        if rows.keys_only:
+            kvs = [without_value(kv) for kv in kvs]
         size = range_rows_size(kvs)
         self.size += size
         is_worth_keeping = self.size <= WHOLE_BYTES_MAX or size < len(kvs) * _LARGE_ROW_BYTES
         if is_worth_keeping and size <= self._allowance.bytes_left:
-            self._allowance.bytes_left -= size
-            self._kept_bytes += size
+            self._keep(size)
             self.pieces.append(range_rows(kvs))
         else:
             stop = start + len(kvs)
