@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Container, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, islice
 from typing import Final
@@ -37,22 +37,32 @@ async def differences(old: State, new: State, keys: Sequence[bytes] | bytes) -> 
     A key that was rewritten with the same value is not a difference, unless a lease would delete it.
     """
     both: Iterator[bytes]
+    before: Container[bytes]
+    after: Container[bytes]
     if isinstance(keys, bytes):
-        before, after = await old.keys(keys), await new.keys(keys)
-        both = (key for key, _ in groupby(heapq.merge(before, after)))
+        before = old_revisions = await old.keys(keys)
+        after = new_revisions = await new.keys(keys)
+        both = (key for key, _ in groupby(heapq.merge(old_revisions, new_revisions)))
         if old.source == new.source:
-            both = (key for key in both if before.get(key) != after.get(key))
+            both = (key for key in both if old_revisions.get(key) != new_revisions.get(key))
     else:
+        before = after = set(keys)
         both = iter(sorted(keys))
     part_keys = FIRST_PAGE_KEYS
     while part := list(islice(both, part_keys)):
-        was, now = await old.load(part), await new.load(part)
+        was, now = await _load(old, part, before), await _load(new, part, after)
         for key in part:
             found = Difference(key, was.get(key), now.get(key))
             if not _is_same(found.old, found.new):
                 yield found
         part_keys = next_page_keys(part_keys, [*was.values(), *now.values()], PART_KEYS)
         del was, now  # release these values before the next ones are read
+
+
+async def _load(state: State, keys: Sequence[bytes], candidates: Container[bytes]) -> dict[bytes, KeyValue]:
+    """Read the keys, except those that the state is known to lack."""
+    wanted = [key for key in keys if key in candidates]
+    return await state.load(wanted) if wanted else {}
 
 
 def _is_same(old: KeyValue | None, new: KeyValue | None) -> bool:

@@ -77,4 +77,7 @@ class ObjectLayout:
         return root
 
     def _root(self, key: str) -> str | None:
-        return next((root for root in self.roots if key.startswith(f"{root}/")), None)
+        for root in self.roots:
+            if key.startswith(root) and key.startswith("/", len(root)):
+                return root
+        return None

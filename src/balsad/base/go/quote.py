@@ -15,24 +15,35 @@ _ESCAPES: Final = {
     "\t": "\\t",
     "\v": "\\v",
 }
+_CACHED_MAX: Final = 1 << 14
+
+
+class _Escapes(dict[int, str]):
+    """A table for `str.translate`, which learns each character when it first occurs."""
+
+    def __missing__(self, code: int) -> str:
+        text = _escape(chr(code))
+        if len(self) < _CACHED_MAX:
+            self[code] = text
+        return text
+
+
+_TABLE: Final = _Escapes()
 
 
 def quote_go(text: str) -> str:
     """`text` as Go's %q writes it."""
-    parts = ['"']
-    for char in text:
-        code = ord(char)
-        if char in _ESCAPES:
-            parts.append(_ESCAPES[char])
-        elif 0xDC80 <= code <= 0xDCFF:  # a byte that is not valid UTF-8, as os.fsdecode keeps it
-            parts.append(f"\\x{code - 0xDC00:02x}")
-        elif char.isprintable():
-            parts.append(char)
-        elif code < 0x80:
-            parts.append(f"\\x{code:02x}")
-        elif code < 0x10000:
-            parts.append(f"\\u{code:04x}")
-        else:
-            parts.append(f"\\U{code:08x}")
-    parts.append('"')
-    return "".join(parts)
+    return f'"{text.translate(_TABLE)}"'
+
+
+def _escape(char: str) -> str:
+    code = ord(char)
+    if char in _ESCAPES:
+        return _ESCAPES[char]
+    if 0xDC80 <= code <= 0xDCFF:  # a byte that is not valid UTF-8, as os.fsdecode keeps it
+        return f"\\x{code - 0xDC00:02x}"
+    if char.isprintable():
+        return char
+    if code < 0x80:
+        return f"\\x{code:02x}"
+    return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"

@@ -28,8 +28,7 @@ class SimplePrinter(RowsPrinter):
     def _kv(self, kv: m.KeyValue) -> None:
         key, value = kv.key, kv.value
         if self.is_hex:
-            key = b"".join(b"\\x%02x" % byte for byte in key)
-            value = b"".join(b"\\x%02x" % byte for byte in value)
+            key, value = _hex_escaped(key), _hex_escaped(value)
         self.console.write(value + b"\n" if self.values_only else key + b"\n" + value + b"\n")
 
     def sentence(self, text: str, response: Message) -> None:
@@ -150,3 +149,7 @@ class SimplePrinter(RowsPrinter):
     def user_list(self, response: m.AuthUserListResponse) -> None:
         for user in response.users:
             self.console.print(user)
+
+
+def _hex_escaped(data: bytes) -> bytes:
+    return b"\\x" + data.hex(" ").replace(" ", "\\x").encode() if data else b""
