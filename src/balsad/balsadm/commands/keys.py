@@ -20,7 +20,7 @@ def commands() -> list[Command]:
     return [
         Subcommand(
             "get KEY",
-            "keys.history:get",
+            "keys.reading:get",
             point("at"),
             switch("hex"),
             *restore_point_flags(),
@@ -29,7 +29,7 @@ def commands() -> list[Command]:
         ),
         Subcommand(
             "ls [KEY|PREFIX]",
-            "keys.history:ls",
+            "keys.reading:ls",
             point("at"),
             switch("prefix"),
             number("limit"),
@@ -46,7 +46,7 @@ def commands() -> list[Command]:
         ),
         Subcommand(
             "diff [KEY|PREFIX]",
-            "keys.history:diff",
+            "keys.diff:diff",
             point("from"),
             point("to"),
             switch("prefix"),

@@ -15,10 +15,12 @@ from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.sampled_writes import Sample
 from balsad.balsadm.survey.write_loss import kept_evidence
+from balsad.balsadm.survey.write_loss.compared_groups import groups_to_compare
+from balsad.balsadm.survey.write_loss.corrected_estimate import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
-from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept, describe_loss, groups_to_compare
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import LossKind, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 from tests.kit.balsadm.key_histories import History

@@ -42,9 +42,9 @@ from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.write_loss.corrected_estimate import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
-from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss, with_earlier_losses
 from balsad.balsadm.texts import Note
 

@@ -16,9 +16,10 @@ from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
+from balsad.balsadm.survey.write_loss.compared_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
-from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare, predicts_lost_keys
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.balsadm.texts import Note
 from balsad.base.go.errors import reason

@@ -9,7 +9,9 @@ loses revisions 101 to 120. operations/engine/data_gate.py runs these steps:
     kept_evidence                           reads the samples
     snapshot_mark                           summarizes a snapshot for the journal
 2. Compare all keys, unless something else proves that none is lost
-    lost_keys                               selects the members, lists their lost keys, and corrects the estimate
+    compared_groups                         selects the members
+    lost_keys                               lists their lost keys
+    corrected_estimate                      corrects the count of step 1
 3. State the result
     lost_writes                             what the plan prints, and the journal stores
 """
