@@ -28,6 +28,10 @@ def check_agreement(operator, names, *, is_file_current):
         one_sees_no_fault = other is not operator.workstation and _NO_REPAIR in (planned, found)
         if one_sees_no_fault and (_file_misses_members(recover) or _file_misses_members(doctor)):
             return
+        # Only the record beside a cluster file shows that the cluster has gone back.
+        if other is not operator.workstation and "went-back" in (planned[0], found[0]):
+            assert {planned[0], found[0]} & {_NO_REPAIR[0], "removed"}, f"{planned} and {found}"
+            return
     raise AssertionError(f"recover on {operator.workstation.name} says {planned}, and doctor on {other.name} {found}")
 
 
