@@ -71,7 +71,7 @@ PLANTED = {
     "no-observation": Planted(
         "set_fatal_value", "none", "got the fatal setting|the quorum was lost", {"engine.observation.observe": _skip}
     ),
-    "no-peer-check": Planted("add_member", "port_closed", "is closed", {"engine.peer_ports.require_peer_ports": _skip}),
+    "no-peer-check": Planted("add_member", "port_closed", "is closed", {"engine.links.require_peer_ports": _skip}),
     "no-announcement": Planted(
         "restore",
         "killed_before_reboot",

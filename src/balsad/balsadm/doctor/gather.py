@@ -127,7 +127,7 @@ def with_certificates(facts: Facts, connection: Connection, files: Sequence[str]
 
 def with_ca_file(facts: Facts, path: str) -> Facts:
     """Read the CAs of a file. Of a bundle, only those that have issued a certificate in use are of interest."""
-    from balsad.balsadm.operations.certs import pem
+    from balsad.balsadm.base import pem
 
     try:
         cas = pem.parse(read_small_file(path).decode(errors="replace"))

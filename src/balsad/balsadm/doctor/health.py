@@ -82,9 +82,11 @@ def examine(
 
         facts = with_stored_certificates(facts, survey.visits)
     if inspects_hosts and HOSTS in wanted:
+        from balsad.balsadm.doctor.gateway import with_gateway_findings
         from balsad.balsadm.doctor.hosts import with_host_findings
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
+        facts = with_gateway_findings(facts, survey.visits, sources.session.connection)
 
     findings = diagnose(facts, ids)
     facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))

@@ -110,7 +110,7 @@ def _parse_certificate(about: str, data: bytes, host: str = "") -> CertificateFa
     """Parse a certificate in DER or PEM, and check its names if a `host` has presented it. Raises ValueError."""
     from cryptography import x509
 
-    from balsad.balsadm.operations.certs import pem
+    from balsad.balsadm.base import pem
 
     is_pem = b"-----BEGIN" in data
     certificate = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)

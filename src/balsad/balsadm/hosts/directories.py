@@ -35,6 +35,10 @@ def has_foreign_files(machine: Machine, path: str, user: str) -> bool:
     return bool(machine.run(_SCRIPT.call("foreign_file", path, user.partition(":")[0])))
 
 
+def is_mount_point(machine: Machine, path: str) -> bool:
+    return bool(machine.run(_SCRIPT.call("print_mount_point", path)))
+
+
 def mount_options(machine: Machine, path: str) -> list[str]:
     return machine.run(_SCRIPT.call("mount_options", path)).split(",")
 

@@ -2,14 +2,88 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
-from collections.abc import Sequence
+import shlex
+import sys
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.machine import CONNECT, Machine
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "network.sh")
+
+Port = tuple[str, int]
+"""A name or an address, and a port number."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NetworkView:
+    """What one host sees. A question that it lacks the tools for has no entry."""
+
+    identity: str = ""
+    """It is the same only for the same network namespace of the same machine; empty if unknown."""
+    has_process_outside: bool = False
+    """Whether the process that was asked about has a network of its own."""
+    addresses: tuple[str, ...] = ()
+    binds_any_address: bool = False
+    listeners: frozenset[Port] = frozenset()
+    resolved: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The addresses of each name; none if it does not resolve."""
+    connects: Mapping[Port, bool] = field(default_factory=dict)
+    certificates: Mapping[str, str] = field(default_factory=dict)
+    """By path: the certificates in that file, as PEM."""
+    now: int | None = None
+
+
+def view_network(
+    machine: Machine,
+    *,
+    names: Collection[str],
+    ports: Collection[Port],
+    files: Collection[str],
+    connect_s: int,
+    pid: str = "",
+) -> NetworkView:
+    """Resolve the names, connect to the ports and read the certificate files, all in one round trip."""
+    attempts = [shlex.join(["print_resolved", name]) for name in names]
+    attempts += [shlex.join(["print_connection", host, str(port), str(connect_s)]) for host, port in ports]
+    probe = Probe(machine.without_data()).ask(
+        (_SCRIPT + CONNECT).call("probe_certificates", *files),
+        "section attempts",
+        *(f"{attempt} &" for attempt in attempts),
+        "wait",
+        shlex.join(["probe_network", pid]),
+    )
+    resolved, connects = {}, {}
+    for kind, host, *rest in map(str.split, probe.text("attempts").splitlines()):
+        if kind == "resolved":
+            resolved[host] = tuple(dict.fromkeys(rest))
+        else:
+            connects[host, int(rest[0])] = kind == "open"
+    identity, process_network = probe.text("network"), probe.text("process-network")
+    return NetworkView(
+        identity=identity if "net:" in identity else "",
+        has_process_outside=bool(process_network) and process_network not in identity,
+        addresses=tuple(dict.fromkeys(probe.text("addresses").split())),
+        binds_any_address=probe.text("binds-any") == "1",
+        listeners=frozenset(_listener(line.split()[1]) for line in probe.text("listeners").splitlines()),
+        resolved=resolved,
+        connects=connects,
+        certificates={path: probe.text("pem", path) for path in files},
+        now=int(probe.text("time")) if probe.text("time").isdecimal() else None,
+    )
+
+
+def _listener(text: str) -> Port:
+    """Decode `0100007F:094B` of /proc/net/tcp, whose words have the machine's byte order."""
+    words, _, port = text.partition(":")
+    packed = b"".join(int(words[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(words), 8))
+    address = ipaddress.ip_address(packed)
+    return str(getattr(address, "ipv4_mapped", None) or address), int(port, 16)
 
 
 def assigned_addresses(machine: Machine) -> list[str]:

@@ -41,6 +41,12 @@ class RebuildRecord:
     waiting: tuple[str, ...] = ()
     """The names of those that were not yet recorded as joined, replaced or removed."""
 
+    def after_joins(self, listed: Iterable[KnownMember]) -> RebuildRecord:
+        """Stop waiting for the voters in a past member list of the new cluster. They may have been added by hand."""
+        voters = [member for member in listed if member.client_urls and not member.is_learner]
+        joined = {member.name for member in self.members if any(is_same_server(member, voter) for voter in voters)}
+        return replace(self, waiting=tuple(name for name in self.waiting if name not in joined))
+
     def missing_from(self, voters: Iterable[KnownMember]) -> list[KnownMember]:
         """List the members that still wait, given the cluster's voters. Any other voter takes the place of one."""
         voters = list(voters)

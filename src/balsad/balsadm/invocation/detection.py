@@ -41,6 +41,7 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.retirement import read_local_records
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.message import join_messages
 
@@ -92,7 +93,8 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     initial = list(_initial_endpoints(first))
     stored = _stored_members(first.server)
     peers = [url for member in stored for url in member.client_urls[:1]]
-    if not first.is_running:
+    has_data = _has_data(first.server, stored)
+    if not first.is_running or (stored and not has_data):  # it may run on a list with which it can never join
         peers = peers or initial
     records = read_local_records(first.server.data_dir)
     is_rebuilding = records.retirement is not None or bool(records.rebuild and records.rebuild.waiting)
@@ -109,7 +111,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         member=first.server.name,
         source=first.source,
         peer_urls=first.server.peer_urls,
-        has_data=os.path.isdir(f"{first.server.data_dir}/member"),
+        has_data=has_data,
         is_running=first.is_running,
         stored_members=stored,
         may_have_waiting_member=is_rebuilding,
@@ -124,6 +126,13 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         here |= {member.name: "" for member in stored}  # a loopback address is the host on which it was read
     connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=here)
     return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+
+
+def _has_data(server: EtcdServer, stored: Sequence[KnownMember]) -> bool:
+    """A first start that has not joined a cluster leaves files too: an empty database, and perhaps a WAL."""
+    if not os.path.isdir(f"{server.data_dir}/member"):
+        return False
+    return any(member.client_urls for member in stored) or _stored_revision(server) not in (0, EMPTY_REVISION)
 
 
 def _start_obstacle(server: EtcdServer) -> Problem | None:
@@ -264,7 +273,7 @@ def client_files(server: EtcdServer, machine: Machine) -> dict[str, str]:
 def _is_for_clients(machine: Machine, path: str) -> bool:
     try:
         text = read_file(machine.without_data(), path)
-        from balsad.balsadm.operations.certs import pem
+        from balsad.balsadm.base import pem
     except Problem:
         return False
     except ImportError:  # without the extra `ops`

@@ -69,7 +69,10 @@ from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, 
 from balsad.balsadm.texts import Note
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
-_ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden", "caller-silent")
+_ALSO_REPORTED: Final = (
+    *("data-lost", "port-taken", "scaled-down", "pod-not-member"),
+    *("member-hidden", "caller-silent", "broken-link"),
+)
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
 _PASSING: Final = (
     SituationId.PARTITIONED,

@@ -5,6 +5,7 @@ first_contact.py    the member list from the endpoints, or why there is none
 api_facts.py        what the members report; inputs.py says how far a survey goes
 member_search/      who the members are, and which other servers use their addresses
 host_visits/        what each member's host shows; with logs/ and member_files/
+links/              where a URL of a member fails: at its name, address, port or certificate, or in the settings
 copies/             every copy of the data, and how it relates to the current data
 judgement.py        whether a copy has keys that are lost: nothing, possible, proven or unknown
 readings/           the result, as plain values

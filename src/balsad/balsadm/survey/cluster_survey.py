@@ -4,6 +4,7 @@
     API       each member is probed at its own address
     rivals    servers of another cluster or history at the endpoints and at former addresses
     hosts     visited all at once and under one deadline: only if the API shows a problem, or if `Depth` asks for it
+    links     each URL is followed from the hosts that were visited
     waiting   the members that a rebuild has stopped and not added, from the records on the hosts
     copies    of the data, wherever they are: only in a thorough survey
 
@@ -79,8 +80,10 @@ def survey_members(
     if all_serve and not depth.is_thorough:
         facts = facts_from_probes(sources, members, depth)
         return ClusterSurvey(_with_waiting_members(sources, facts, {}, depth), members)
+    from balsad.balsadm.hosts.survey_cache import surveying_once
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
-    from balsad.balsadm.survey.host_visits.conclusions import with_visits
+    from balsad.balsadm.survey.host_visits.conclusions import with_hidden_quorum, with_visits
+    from balsad.balsadm.survey.host_visits.wiring import with_broken_links
 
     may_prompt = depth is Depth.REPAIR and _is_worth_a_password(sources, members, all_serve=all_serve)
     with visiting_hosts(depth, may_prompt=may_prompt) as renew_deadline:
@@ -90,8 +93,11 @@ def survey_members(
         facts = facts_from_probes(sources, members, depth)
         renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
-    facts = _with_waiting_members(sources, with_visits(facts, visits), visits, depth)
-    if failure is not None:
+        renew_deadline()
+        with surveying_once():
+            facts = with_broken_links(sources, with_visits(facts, visits), visits, {*gone, *(new_addresses or ())})
+    facts = _with_waiting_members(sources, with_hidden_quorum(facts), visits, depth)
+    if failure is not None and (members or not facts.broken_links):  # a wrong URL also leads ssh astray
         facts = _with_refused_access(sources, facts, members, failure)
     return ClusterSurvey(facts, members, failure, visits)
 

@@ -67,8 +67,8 @@ _REFUSED_ACCESS: Final = TableRule(
 )
 _OBSTACLES: Final = TableRule(
     blockers.host_obstacles,
-    (Id.BLOCKED,),
-    "A cause outside the data: a disk, a port, an owner, the program, a setting or a limit",
+    (Id.BLOCKED, Id.CERTIFICATES),
+    "A cause outside the data: a disk, a URL, a port, a certificate, an owner, the program, a setting or a limit",
     "That cause's fix",
 )
 
@@ -91,6 +91,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
     ),
     Stage.NO_MEMBERS: (
+        _OBSTACLES,
         TableRule(
             unexamined.not_found,
             (Id.NOT_FOUND, Id.NOT_STARTABLE),

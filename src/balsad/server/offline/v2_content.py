@@ -25,7 +25,7 @@ from balsad.server.storage.wal.replay import read_log
 from balsad.server.storage.wal.segments import WalNotFoundError
 from balsad.server.v2store.events import NodeView
 from balsad.server.v2store.recovery import SavedStoreError, recover
-from balsad.server.v2store.requests import Request, apply_request, is_of_clients, request_in
+from balsad.server.v2store.requests import Request, apply_request, is_of_clients, is_request, request_in
 from balsad.server.v2store.store import CLUSTER_NAMESPACE, KEYS_NAMESPACE
 from balsad.server.v2store.store import Store as V2Store
 
@@ -43,6 +43,8 @@ class V2Content:
     key_count: int = 0
     key_bytes: int = 0
     """Of all keys below `keys`, with their values."""
+    has_bare_requests: bool = False
+    """Whether the log has a v2 request of any kind as a whole entry. etcd 3.5 publishes its members with those."""
 
     @property
     def problem(self) -> str:
@@ -93,6 +95,7 @@ def find_v2_content(data_dir: str, wal_dir: str = "", *, disk: Disk | None = Non
         accounts=tuple(accounts),
         key_count=len(sizes),
         key_bytes=sum(sizes),
+        has_bare_requests=any(is_request(item.data) for item in entries if item.type == EntryType.NORMAL and item.data),
     )
 
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.base import pem
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile

@@ -12,11 +12,12 @@ from balsad.balsadm.cli.diagnosis import doctor
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.invocation import recovery
-from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
+from balsad.balsadm.operations.engine.links import refuse_broken_links
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning import old_hosts as rebuild_hosts
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.texts import Texts
 from balsad.client.client import Client as AsyncClient
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
@@ -222,7 +223,7 @@ def test_a_member_joins_only_if_it_and_its_peers_trust_each_other(signer, truste
     hosts.append(host_with_certificates(tmp_path, "m3", cas[signer], [cas[name] for name in trusted.split()]))
 
     try:
-        require_mutual_trust(hosts, ["m1", "m2", "m3"])
+        refuse_broken_links(Texts("en"), hosts, ["m1", "m2", "m3"])
     except Problem as problem:
         refused = problem.id, problem.facts["member"]
     else:

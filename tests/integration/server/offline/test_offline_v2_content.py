@@ -95,3 +95,10 @@ def test_the_keys_and_accounts_that_still_exist_are_named(tmp_path: Path) -> Non
 
     assert set(content.keys) == {"/dir", PUTS["key"].path.removeprefix("/1")}
     assert content.accounts == ("/users/alice",)
+
+
+@pytest.mark.parametrize(("requests", "has_bare_requests"), [(["version"], True), ([], False)])
+def test_requests_of_members_are_noticed_too(requests: list[str], has_bare_requests: bool, tmp_path: Path) -> None:
+    content = find_v2_content(str(data_dir(tmp_path / "d", {}, requests)))
+
+    assert (content.in_log, content.has_bare_requests) == (False, has_bare_requests)

@@ -10,8 +10,9 @@ from balsad.balsadm.invocation.launcher import wait_for_cause
 from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate, with_logged_error
-from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
+from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop, has_failed_repeatedly
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, with_log
+from balsad.balsadm.survey.logs.messages import find_messages, quote
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
@@ -174,3 +175,37 @@ def test_a_kill_before_a_run_that_has_ended_cleanly_is_no_cause():
 
     assert diagnosis(*stopped, *killed).message_id == "out-of-memory"
     assert diagnosis(*killed, *stopped).message_id == ""
+
+
+@pytest.mark.parametrize(
+    ("lines", "has_failed"),
+    [
+        ([STARTING, IN_USE, EXITED, STARTING, IN_USE, EXITED, STARTING], True),
+        ([SERVING, STARTING, IN_USE, IN_USE, EXITED, STARTING], False),
+        ([STARTING, IN_USE, EXITED, STARTING, IN_USE, EXITED, STARTING, SERVING], False),
+    ],
+)
+def test_a_start_after_two_failed_runs_is_suspect_until_it_serves(lines, has_failed):
+    assert has_failed_repeatedly(lines) == has_failed
+
+
+@pytest.mark.parametrize(
+    ("line", "message_id", "quoted"),
+    [
+        ("error reading server preface: remote error: tls: bad certificate", "certificate-refused", "bad certificate"),
+        ("error reading server preface: EOF", "plain-for-tls", "error reading server preface"),
+        (
+            entry("warn", "rejected connection", error="x509: certificate specifies an incompatible key usage"),
+            "certificate-usage",
+            "certificate specifies an incompatible key usage",
+        ),
+        ("member 8e has already been bootstrapped", "already-bootstrapped", "member 8e has already been bootstrapped"),
+        (
+            "panic: unmarshal should never fail (proto:\u00a0cannot parse invalid wire-format data)",
+            "old-log-undecodable",
+            "unmarshal should never fail (proto: cannot parse invalid wire-format data)",
+        ),
+    ],
+)
+def test_the_innermost_cause_is_explained_in_the_words_of_the_log(line, message_id, quoted):
+    assert [(message.id, quote(message, line)) for message in find_messages(line)] == [(message_id, quoted)]

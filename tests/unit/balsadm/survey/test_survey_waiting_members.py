@@ -35,6 +35,13 @@ def test_a_member_waits_until_it_has_joined_or_was_replaced(voters, missing):
     assert RECORD.missing_from(voters) == missing
 
 
+@pytest.mark.parametrize(("is_learner", "missing"), [(False, []), (True, [M3])])
+def test_a_member_that_was_a_voter_is_not_awaited_after_its_removal(is_learner, missing):
+    earlier_list = [replace(M3, client_urls=("CLIENT3",), is_learner=is_learner)]
+
+    assert RECORD.after_joins(earlier_list).missing_from([M1, M2]) == missing
+
+
 def test_one_record_is_enough_to_end_a_wait_and_those_of_other_clusters_do_not_count():
     records = [RECORD, None, replace(RECORD, waiting=("m3",)), replace(RECORD, cluster_id="a", waiting=())]
 

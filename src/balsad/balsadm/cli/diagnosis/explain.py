@@ -7,9 +7,11 @@ import sys
 from typing import IO, Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.base.redaction import redact_log
 from balsad.balsadm.cli.diagnosis.top_view import LOGGED_COLUMNS, logged_cells
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.slow_log import SlowLog
 from balsad.balsadm.survey.logs import messages
@@ -41,7 +43,7 @@ def run(context: Context) -> None:
     for number, (logged, fields) in enumerate(zip(known, explained, strict=True)):
         if number:
             context.output.line()
-        context.output.line(logged.message.phrase)
+        context.output.line(printable(redact_log(messages.quote(logged.message, logged.line)), keep=""))
         if logged.last_seen is not None and "\n" in text.strip():
             text_id = "explain.past" if logged.is_past else "explain.seen"
             context.output.say(text_id, count=logged.count, time=logged.last_seen)

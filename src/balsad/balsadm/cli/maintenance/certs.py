@@ -10,6 +10,7 @@ from typing import Any
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.times import parse_duration
@@ -26,7 +27,7 @@ from balsad.balsadm.invocation.repairs.certificates import (
     replace_certificates,
     report_failures,
 )
-from balsad.balsadm.operations.certs import pem, planning
+from balsad.balsadm.operations.certs import planning
 from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
@@ -111,7 +112,7 @@ def _write_requests(context: Context, inventory: Inventory, directory: str, opti
         context.confirm([context.text("certs.request", path=path, file=file) for path, file in paths.items()])
     for path, file in paths.items():
         names = planning.names_to_add(inventory, file.certificates[0])
-        planning.write_request(path, file, names)
+        planning.write_request(path, file, names, planning.usages_to_add(inventory, file.certificates[0]))
         if names:
             context.output.note("certs.request-adds", path=path, names=", ".join(names))
         context.output.line(path)

@@ -172,6 +172,7 @@ CHECKS: Final[dict[str, Check]] = {
     "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
     "went-back": Check(availability.went_back, is_advised=True, severity=ERROR, in_status=True),
     "caller-silent": Check(availability.caller_silent, severity=ERROR, in_status=True),
+    "broken-link": Check(urls.broken_link, in_status=True),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
     "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),
@@ -238,6 +239,7 @@ CHECKS: Final[dict[str, Check]] = {
     "peer-url": Check(urls.peer_url, (PEER_PORTS,)),
     "client-url-shared": Check(urls.client_url_shared, severity=WARNING, in_status=True),
     "name-mismatch": Check(urls.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
+    **_from_hosts("gateway-off", severity=WARNING),
     **_from_hosts("flags-ignored"),
     "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
     "fragmented": Check(resources.fragmented, severity=WARNING),
@@ -260,6 +262,8 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
         if ids and id not in ids:
             continue
         for finding in check.run(facts):
+            if urls.is_explained(finding, facts, ids):
+                continue
             declared = _with_severity_and_advice(finding, check, facts)
             findings.append(open_repair.defer_to_repair(facts, declared))
     return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)

@@ -15,7 +15,8 @@ def ca_expiry(facts: Facts) -> Iterator[Finding]:
     """Check the CA file that balsadm connects with. Members do not present theirs."""
     if not facts.ca_file:
         return
-    from balsad.balsadm.operations.certs import defects, pem  # slow to import, and only needed with TLS
+    from balsad.balsadm.base import pem
+    from balsad.balsadm.operations.certs import defects  # slow to import, and only needed with TLS
 
     path, text = facts.ca_file
     yield from defects.bundle_defects(path, pem.parse(text), datetime.fromtimestamp(facts.now, UTC))

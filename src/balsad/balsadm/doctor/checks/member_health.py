@@ -71,6 +71,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
     """Select a more specific text than that of the member's health, if there is one. The first match wins."""
     if member.crashes:
         return {"state": "crash-loop", "count": str(member.crashes)}
+    if member.health is Health.DOWN and member.host.obstacle is not None and member.host.obstacle.link is not None:
+        return {"variant": "link"}
     if member.host.lacks_descriptors:
         return {"variant": "descriptors"}
     if member.host.waits_without_data:
@@ -119,8 +121,12 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
         return {"id": "data-elsewhere", "other": host.other_data_dir}
     if host.wrong_keys is not None and not host.is_running:  # a repair has stopped it after a failed verification
         return {"id": "data-wrong"}
+    if host.is_retired:
+        return {"id": "retired"}
     if member.health is Health.UNSTARTED and host.has_died_before_joining:
         return _exit_fields(host)
+    if member.health is Health.UNSTARTED and host.data is DataState.MISSING and not host.has_served:
+        return {"id": "data-missing", "variant": "new"}
     if host.lacks_log and host.data is not DataState.MISSING:
         return {"id": "log-missing"}
     if host.data in _DATA_TEXTS:

@@ -3,6 +3,7 @@
 `diagnose` in `checks/__init__.py` runs them. Each is a pure function, and its remedy is a command or a correct setting.
 
     check               example
+    broken_link         a name does not resolve on one host, and the members still have their connections
     url_scheme          two members have https peer URLs, and the third has http
     peer_url            a member serves clients, but its listed peer URL refuses connections
     client_url_shared   members on different hosts all advertise http://localhost:2379
@@ -31,7 +32,35 @@ from balsad.balsadm.survey.table.actions import MoveToAddress
 from balsad.balsadm.survey.table.blockers import url_test_command
 
 _DEFAULT_PEER_PORT: Final = "2380"
+_SUGGESTED: Final = ("peer-url", "client-url-shared", "member-hidden", "cert-names")
 _REFUSED: Final = "connection refused"
+
+
+def broken_link(facts: Facts) -> Iterator[Finding]:
+    """Report what the check of the URLs has found, unless it is the reason why a member is down."""
+    for obstacle in facts.broken_links:
+        link = obstacle.link
+        assert link is not None
+        fields: dict[str, object] = {"evidence": {"id": obstacle.id, **obstacle.facts}}
+        kind = "test" if link.test else "renew" if link.is_renewable else link.cause.value
+        if facts.has_quorum:  # otherwise the way out of the outage follows
+            fields["advice"] = {"id": "broken-link", "variant": kind}
+        yield Finding(
+            id="broken-link",
+            severity="warning" if link.is_about_trust else "error",
+            about=link.member,
+            remedy=obstacle.command if facts.has_quorum else "",
+            facts={"state": link.cause.value, **fields},
+        )
+
+
+def is_explained(finding: Finding, facts: Facts, ids: Sequence[str]) -> bool:
+    """Whether the hosts have shown the cause of what the member list only suggests, and that is reported too."""
+    if finding.id not in _SUGGESTED or (ids and "broken-link" not in ids):
+        return False
+    obstacles = [*facts.broken_links, *(member.host.obstacle for member in facts.members)]
+    names = {finding.about, *str(finding.facts.get("members", "")).split(", ")}
+    return any(own is not None and own.link is not None and own.link.member in names for own in obstacles)
 
 
 def url_scheme(facts: Facts) -> Iterator[Finding]:

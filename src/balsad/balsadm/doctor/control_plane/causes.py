@@ -20,6 +20,7 @@ from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.local_address import is_local_address
 from balsad.balsadm.base.unknown import Unknown
@@ -37,7 +38,6 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     read_endpoints,
 )
 from balsad.balsadm.doctor.control_plane.readiness import accepts_connections
-from balsad.balsadm.operations.certs import pem
 
 _CERTIFICATE_FLAGS: Final = ("tls-cert-file", "etcd-certfile", "kubelet-client-certificate", "proxy-client-cert-file")
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.doctor.control_plane.kubeadm_files import (
@@ -18,7 +19,6 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     read_certificate,
     read_kubeconfig_user,
 )
-from balsad.balsadm.operations.certs import pem
 
 RESTART: Final = "pkill -9 --ns 1 --nslist net '^kube-(apiserver|controller|scheduler)'; systemctl restart kubelet"
 """Restarts the control plane. Moving the manifests away would not, while the kubelet cannot reach the API server.

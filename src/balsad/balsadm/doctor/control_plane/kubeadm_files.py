@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import yaml
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
-from balsad.balsadm.operations.certs import pem
 from balsad.base.go.errors import reason
 
 LOCAL_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf")

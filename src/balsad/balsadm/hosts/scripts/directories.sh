@@ -73,3 +73,5 @@ create_directories() {
     fi
     persist "$2" "$3"
 }
+
+print_mount_point() { cut -d ' ' -f 2 /proc/mounts | sed 's/[\]040/ /g' | grep -xF -- "$(readlink -f "$1")" || :; }

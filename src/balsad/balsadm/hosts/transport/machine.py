@@ -34,7 +34,7 @@ TRANSPORTS: Final[tuple[type[Transport], ...]] = (LocalTransport, PodTransport, 
 CALL_S: Final = 120.0
 DISK_WORK_S: Final = 3600.0
 """For a script that reads, writes or syncs a member's whole data without any output."""
-_CONNECT: Final = load_script(__name__, "connect.sh")
+CONNECT: Final = load_script(__name__, "connect.sh")
 _VISIT_CONNECT_S: Final = 5
 _VISIT_LOCAL_S: Final = 60
 """This machine is never unreachable, only busy."""
@@ -209,7 +209,7 @@ class Machine:
         """Whether the host can open a TCP connection to a URL."""
         parts = urlsplit(url)
         try:
-            self.without_data().run(_CONNECT.call("connect", parts.hostname or "", parts.port))
+            self.without_data().run(CONNECT.call("connect", parts.hostname or "", parts.port))
         except HostFailed:
             return False
         return True

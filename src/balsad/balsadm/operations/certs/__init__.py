@@ -7,7 +7,6 @@
     handshake.py   verifies a certificate with a real TLS connection
     planning.py    decides what `certs renew` and `certs install` do
     renewal.py     the steps that replace certificates, restart members and verify the result
-    pem.py         reads and compares certificates
 
 Private keys never leave their host. A certificate is built here, and only its signature is computed where the key is.
 """

@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import pki
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
 
@@ -153,13 +153,18 @@ def missing_names(inventory: Inventory, file: CertificateFile, leaf: x509.Certif
     return [host for host in hosts if host and not pem.is_valid_for(leaf, host)]
 
 
+def missing_usages(usages: Sequence[str], roles: Iterable[Role]) -> dict[str, Role]:
+    """Each usage that is lacking, with a role that needs it."""
+    required = {_REQUIRED_USAGES[role]: role for role in roles if role in _REQUIRED_USAGES}
+    return {usage: role for usage, role in required.items() if usage not in usages}
+
+
 def usage_defects(about: str, usages: Sequence[str], roles: Iterable[Role]) -> Iterator[Finding]:
     roles = list(roles)
-    missing = {_REQUIRED_USAGES[role]: role for role in roles if role in _REQUIRED_USAGES}
-    missing = {usage: role for usage, role in missing.items() if usage not in usages}
+    missing = missing_usages(usages, roles)
     for usage, role in missing.items():
         yield Finding(
-            id="cert-usage", severity="error", about=about, remedy="", facts={"usage": usage, "role": role.value}
+            id="cert-usage", severity="error", about=about, remedy=RENEW, facts={"usage": usage, "role": role.value}
         )
     if Role.SERVER in roles and pem.CLIENT_AUTH not in (*usages, *missing):
         yield Finding(

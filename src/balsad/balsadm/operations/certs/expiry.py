@@ -18,7 +18,8 @@ def expired_at(member: Installation) -> float | None:
     for setting, urls in (("cert-file", server.endpoints), ("peer-cert-file", member.host.peer_urls)):
         if server.path(setting) and any(url.startswith("https") for url in urls):
             # Imported late: a cluster without TLS does not need cryptography.
-            from balsad.balsadm.operations.certs import inventory, pem
+            from balsad.balsadm.base import pem
+            from balsad.balsadm.operations.certs import inventory
 
             with suppress(Problem, ValueError):
                 chain = inventory.read_certificates(machine_of(member.host).without_data(), server.path(setting))

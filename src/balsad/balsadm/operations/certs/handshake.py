@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.keys import KeyFile
 
 

@@ -15,6 +15,7 @@ from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
@@ -22,7 +23,6 @@ from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
-from balsad.balsadm.operations.certs import pem
 
 
 class Role(StrEnum):
@@ -150,25 +150,6 @@ def take_inventory(members: Sequence[Installation], connection: Connection) -> I
 def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:
     """Transfers only the certificates of the file. Raises Problem, ValueError."""
     return pem.parse(pki.read_pem(machine, path))
-
-
-def read_peer_files(member: Installation) -> list[CertificateFile]:
-    """The certificates that a member presents to its peers, and the CAs for theirs; none if they are unknown."""
-    if member.server is None:
-        return []
-    uses = [(path, use) for path, use in _member_uses(member) if Trust.PEERS in (use.trust, _VERIFIED_BY.get(use.role))]
-    try:
-        return _read_all(machine_of(member.host).without_data(), uses)
-    except Problem:
-        return []
-
-
-def rejects(bundle: CertificateFile, leaf: CertificateFile) -> bool:
-    """Whether the first is a CA file that is known not to verify the second."""
-    is_comparable = Role.CA in bundle.roles and bool(leaf.key_path and leaf.certificates and bundle.certificates)
-    if not is_comparable or any(map(pem.has_obsolete_signature, leaf.certificates)):  # only an old etcd can check those
-        return False
-    return not pem.is_trusted(leaf.certificates, bundle.certificates)
 
 
 def _member_files(member: Installation) -> list[CertificateFile]:

@@ -21,10 +21,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.base.tls import der
@@ -61,6 +61,7 @@ class Issuer:
         subject: x509.Name | None = None,
         add_names: Iterable[str] = (),
         remove_names: Iterable[str] = (),
+        add_usages: Sequence[str] = (),
     ) -> x509.Certificate:
         """A certificate like `template`, valid from now. Without further arguments this is a renewal.
 
@@ -78,7 +79,7 @@ class Issuer:
         )
         for item in template.extensions:
             if not isinstance(item.value, _NOT_COPIED):
-                builder = builder.add_extension(item.value, item.critical)
+                builder = builder.add_extension(_with_usages(item.value, add_usages), item.critical)
         if names := _edited_names(template, add_names, remove_names):
             builder = builder.add_extension(x509.SubjectAlternativeName(names), not (subject or template.subject))
         key_id = None if public_key else pem.extension(template, x509.SubjectKeyIdentifier)
@@ -158,13 +159,13 @@ def require_same_clock(machine: Machine) -> None:
 
 
 def signing_request(
-    template: x509.Certificate, key: KeyFile, add_names: Iterable[str] = ()
+    template: x509.Certificate, key: KeyFile, add_names: Iterable[str] = (), add_usages: Sequence[str] = ()
 ) -> x509.CertificateSigningRequest:
     """A request for a certificate with the template's key, subject, names and usages. Raises Problem."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(template.subject)
     for item in template.extensions:
         if isinstance(item.value, x509.KeyUsage | x509.ExtendedKeyUsage):
-            builder = builder.add_extension(item.value, item.critical)
+            builder = builder.add_extension(_with_usages(item.value, add_usages), item.critical)
     if names := _edited_names(template, add_names, ()):
         builder = builder.add_extension(x509.SubjectAlternativeName(names), not template.subject)
     public_key = template.public_key()
@@ -179,6 +180,12 @@ def signing_request(
     if not request.is_signature_valid:
         raise Problem("key-unusable", code=REFUSED, key=str(key))
     return request
+
+
+def _with_usages(extension: x509.ExtensionType, usages: Sequence[str]) -> x509.ExtensionType:
+    if not isinstance(extension, x509.ExtendedKeyUsage):
+        return extension
+    return x509.ExtendedKeyUsage(dict.fromkeys([*extension, *(pem.USAGES[usage] for usage in usages)]))
 
 
 def _end(template: x509.Certificate, days: int, days_min: int) -> datetime:

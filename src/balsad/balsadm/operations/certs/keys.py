@@ -9,11 +9,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
+from balsad.balsadm.base.pem import key_der
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.ssh import ssh_to
-from balsad.balsadm.operations.certs.pem import key_der
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.files import make_directory, persist
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
@@ -26,12 +27,12 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import (
     bundle_defects,
     ca_file_defects,
     leaf_defects,
     missing_names,
+    missing_usages,
     require_replaceable,
     require_startable,
 )
@@ -101,7 +102,16 @@ def renewals(inventory: Inventory, options: RenewOptions) -> list[Replacement]:
                 raise Problem("cert-is-ca", code=REFUSED, file=str(file))
             replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca)
     # Last, because a self-signed certificate may have been selected both as a leaf and as a CA.
-    return [replace(item, add_names=names_to_add(inventory, old)) for old, item in replacements.items()]
+    return [
+        replace(item, add_names=names_to_add(inventory, old), add_usages=usages_to_add(inventory, old))
+        for old, item in replacements.items()
+    ]
+
+
+def usages_to_add(inventory: Inventory, leaf: x509.Certificate) -> tuple[str, ...]:
+    """The usages that a certificate lacks for its roles, on all hosts that share it."""
+    roles = [role for file in inventory.leaves if file.certificates[0] == leaf for role in file.roles]
+    return tuple(sorted(missing_usages(pem.usages(leaf), roles)))
 
 
 def names_to_add(inventory: Inventory, leaf: x509.Certificate) -> tuple[str, ...]:
@@ -171,8 +181,10 @@ def request_paths(inventory: Inventory, directory: str, options: RenewOptions) -
     return paths
 
 
-def write_request(path: str, file: CertificateFile, add_names: Sequence[str] = ()) -> None:
-    request = signing_request(file.certificates[0], _matching_key(file), add_names)
+def write_request(
+    path: str, file: CertificateFile, add_names: Sequence[str] = (), add_usages: Sequence[str] = ()
+) -> None:
+    request = signing_request(file.certificates[0], _matching_key(file), add_names, add_usages)
     with os_errors_as("system", path=path):
         make_directory(os.path.dirname(path) or ".")
         Path(path).write_bytes(request.public_bytes(Encoding.PEM))

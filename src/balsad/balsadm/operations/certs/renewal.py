@@ -18,6 +18,7 @@ from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import WaitExpired
@@ -28,7 +29,6 @@ from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import Machine, on_all
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import missing_names
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.host_health import HealthCheck
@@ -66,6 +66,8 @@ class Replacement:
     days: int = 0
     add_names: tuple[str, ...] = ()
     """Addresses of members that `old` lacks."""
+    add_usages: tuple[str, ...] = ()
+    """The extended key usages that its roles need, and that `old` lacks."""
     has_chain: bool = False
     """Whether `new` includes the chain, and so replaces all certificates of a leaf's file."""
 
@@ -219,8 +221,12 @@ class Renewal(RollingOperation[RenewalPlan]):
         plan, steps = self.plan, []
         if keys := [str(item.issuer.key) for item in plan.replacements if item.issuer]:
             added = ", ".join(dict.fromkeys(name for item in plan.replacements for name in item.add_names))
+            usages = ", ".join(dict.fromkeys(usage for item in plan.replacements for usage in item.add_usages))
             facts = {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys)), "names": added}
-            steps.append(Step("certs-sign", self._sign, facts, text_id="step.certs-sign-names" if added else ""))
+            text_id = "step.certs-sign-names" if added else ""
+            if usages:
+                facts["names"], text_id = ", ".join(filter(None, [usages, added])), "step.certs-sign-usages"
+            steps.append(Step("certs-sign", self._sign, facts, text_id=text_id))
         for ssh in dict.fromkeys(target.ssh for target in plan.targets):
             targets = [target for target in plan.targets if target.ssh == ssh]
             places = {"host": targets[0].machine.place, "paths": ", ".join(target.path for target in targets)}
@@ -268,7 +274,8 @@ class Renewal(RollingOperation[RenewalPlan]):
                 intermediate = None if pem.have_same_key(old, item.issuer.certificate) else old
                 new = item.issuer.extend(intermediate, days=item.days, add_names=item.add_names)
             else:
-                new = item.issuer.issue(pem.parse(item.old)[0], days=item.days, add_names=item.add_names)
+                old = pem.parse(item.old)[0]
+                new = item.issuer.issue(old, days=item.days, add_names=item.add_names, add_usages=item.add_usages)
             return replace(item, new=pem.encode([new]))
 
         return replace(self.plan, replacements=tuple(map(signed, self.plan.replacements)))

@@ -10,13 +10,12 @@ gate.py               whether the quorum survives a step
 rolling.py            restarts members one at a time, and undoes a failed change
 observation.py        the checks of a restarted member
 verification.py       the checks of the result
-peer_ports.py         whether the members reach each other
+links.py              whether the members reach and trust each other, before and after
 abandon.py            gives up an interrupted operation
 cluster_record.py     updates the cluster file and the recorded members
 host_checks.py        whether the members that an operation stops would start again
 same_keys.py          compares a member's keys with the leader's
 control_planes.py     restarts the clients that have cached old data, or says which to restart
-partitions.py         refuses a repair if a firewall separates the members
 member_exchange.py    adds and promotes a member
 leftovers.py          files that finished operations left behind
 """

@@ -31,7 +31,7 @@ from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
-from balsad.balsadm.operations.engine import peer_ports
+from balsad.balsadm.operations.engine import links
 from balsad.balsadm.operations.engine.goal import FinalState
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
@@ -92,7 +92,7 @@ def _require_service(survey: FinalState, intent: Intent) -> None:
         survey.require_restarted(survey.healthy(change.host.name))
     on_all([host for host in intent.hosts if host.name in intent.started], lambda host: await_dependents(cluster, host))
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
-    peer_ports.require_peer_ports(output, hosts, urls, intent.started)
+    links.require_peer_ports(output, hosts, urls, intent.started)
 
 
 def _require_free_disk(host: MemberHost) -> None:

@@ -32,7 +32,7 @@ from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine import peer_ports
+from balsad.balsadm.operations.engine import links
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
@@ -126,6 +126,7 @@ def plan_add(
             output.add_note("membership.former-member", member=request.name, host=problem.host.place)
             problem.suggest(command)
         raise
+    links.refuse_unresolved_names(output.text, [*(member.host for member in inspected), installation.host])
     refuse_dropped_writes(cluster, installation.host, running)
     db_bytes = max(member.status.dbSize for member in members if member.status is not None)
     HostWork(installation.host, journal.stamp).require_space(db_bytes)
@@ -363,7 +364,7 @@ class AddMember(MembershipChange[AddPlan]):
     def _require_peer_ports(self) -> None:
         """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
         urls = {member.name: member.member.peerURLs for member in self.cluster.probe() if member.is_alive}
-        peer_ports.require_peer_ports(
+        links.require_peer_ports(
             self.runtime.output, self.runtime.baseline.hosts, urls, [self.plan.installation.host.name]
         )
 

@@ -15,11 +15,11 @@ from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import require_replaceable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
 from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock

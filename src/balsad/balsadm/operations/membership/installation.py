@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
@@ -30,7 +31,6 @@ from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.network import host_name
 from balsad.balsadm.hosts.supervisors.interface import ServiceInstaller
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.steps import Step

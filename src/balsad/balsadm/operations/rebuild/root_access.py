@@ -54,7 +54,7 @@ def _common_name(path: str) -> str:
         return ""
     from cryptography.x509.oid import NameOID
 
-    from balsad.balsadm.operations.certs.pem import parse
+    from balsad.balsadm.base.pem import parse
 
     with suppress(OSError, ValueError, IndexError):  # the connection reports an invalid file
         certificates = parse(read_small_file(path).decode(errors="replace"))

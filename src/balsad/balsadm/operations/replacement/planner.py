@@ -33,12 +33,11 @@ from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.certs.peer_trust import has_peer_files, require_mutual_trust
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
-from balsad.balsadm.operations.engine.partitions import can_test_connections, refuse_isolated
+from balsad.balsadm.operations.engine.links import refuse_broken_links
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
 from balsad.balsadm.operations.replacement.plan import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.operations.replacement.selection import find_member, has_name_or_id, is_nameless_at
@@ -223,11 +222,8 @@ class MemberPlanner:
 
     def _require_acceptance_by_peers(self, host: MemberHost) -> None:
         """Refuse a member that the healthy ones do not trust or cannot connect to: it would never get their data."""
-        is_testable = can_test_connections(host)
-        if not is_testable and not has_peer_files(host):
+        if not supervisor_of(host).is_data_reachable_while_running:  # a pod
             return
         peers = [known_member(other) for other in self.others if other.is_healthy]
         peer_hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
-        require_mutual_trust([host, *peer_hosts], [host.name])
-        if is_testable:
-            refuse_isolated(host, peer_hosts)
+        refuse_broken_links(self._output.text, [host, *peer_hosts], [host.name])

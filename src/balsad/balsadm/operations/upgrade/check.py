@@ -42,6 +42,8 @@ from balsad.server.config.versions import level_for
 _OLDEST, _NEWEST = (3, 4), (3, 7)
 _MINIMUM_BEFORE: Final[dict[tuple[int, ...], str]] = {(3, 6): "3.5.32", (3, 7): "3.6.11"}
 """By series: the release that every member needs before the upgrade to it, according to etcd's upgrade guides."""
+_READS_OLD_LOG: Final = "3.7.4"
+"""Earlier releases of 3.7 panic on the v2 requests with which the members of 3.5 have published their names."""
 _V2_KEYS_MAX: Final = 20
 """Named in one finding. The next check names the rest."""
 _CLEANS_ZOMBIES: Final = (3, 5, 32)
@@ -229,7 +231,9 @@ class UpgradeCheck:
             yield _error("upgrade-member-list", member.name, replace_data, members=names)
 
     def _v2_content(self, member: SurveyedMember) -> Iterator[Finding]:
-        if not series_of(member.version) < (3, 6) <= self.target.series:
+        drops_v2 = series_of(member.version) < (3, 6) <= self.target.series
+        is_early = not self.target.balsad and (3, 7, 0) <= numbers(self.target.version) < numbers(_READS_OLD_LOG)
+        if not drops_v2 and not is_early:
             return
         try:
             host = member.inspected.host_with_data()
@@ -243,11 +247,14 @@ class UpgradeCheck:
         except (Problem, OSError) as error:
             yield self._unchecked(member, "v2", error)
             return
-        if content.in_snapshot or content.in_log:
-            count = None if member.settings is None else member.settings.values.get("snapshot-count")
-            reset = ("--unset", "snapshot-count") if count is None else ("--set", f"snapshot-count={count}")
+        count = None if member.settings is None else member.settings.values.get("snapshot-count")
+        reset = ("--unset", "snapshot-count") if count is None else ("--set", f"snapshot-count={count}")
+        snapshot = restart_with({"snapshot-count": 1})
+        if is_early and content.has_bare_requests:
+            remedy = chain(snapshot, balsadm("restart", *reset))
+            yield _error("upgrade-old-log", member.name, remedy, wanted=self.target.version, minimum=_READS_OLD_LOG)
+        elif drops_v2 and (content.in_snapshot or content.in_log):
             state = "snapshot" if content.in_snapshot else "wal"
-            snapshot = restart_with({"snapshot-count": 1})
             commands: list[Advice] = [snapshot]
             facts = {"state": state}
             if names := [*content.keys, *content.accounts]:

@@ -20,7 +20,7 @@ from balsad.balsadm.hosts.transport.machine import (
     on_all,
 )
 from balsad.balsadm.hosts.transport.ssh import ssh_to
-from balsad.balsadm.survey.host_visits.cross_checks import closed_peer_port, with_skipped_entries
+from balsad.balsadm.survey.host_visits.cross_checks import with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
 from balsad.balsadm.survey.host_visits.installation_search import addresses_in_settings
@@ -74,10 +74,6 @@ def visit_hosts(
         if depth.is_thorough:
             visits |= _follow_settings(session, examiner, selected, visits, new_addresses)
 
-    closed_ports = on_all(cut_off, lambda member: closed_peer_port(member, visits))
-    for member, obstacle in zip(cut_off, closed_ports, strict=True):
-        if obstacle is not None:
-            visits[member.name] = visits[member.name].with_evidence(obstacle=obstacle)
     return {member.name: with_skipped_entries(sources, member, visits[member.name]) for member in selected}
 
 

@@ -3,8 +3,8 @@
 `examiner.py` calls it after `data_check.py` has set `evidence.data`. The first cause that is observed is reported:
 
     any member       a full disk; a WAL in another directory; a new address that only the member list lacks
-    a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program, a wrong peer URL
-    a running one    a wrong peer URL, a wrong client URL, unreadable certificates, the limit of connections
+    a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program
+    a running one    unreadable certificates, the limit of connections
 
 A pod is not tested, and a member of a distribution such as k3s only for a full disk.
 """
@@ -56,7 +56,7 @@ class CauseSearch:
             return replace(evidence, addresses_after_move=(address,), configured_address=address)
 
         if evidence.is_running:
-            return replace(evidence, obstacle=self._unserved_peer_url() or self._obstacle_to_clients())
+            return replace(evidence, obstacle=self._obstacle_to_clients())
         if addresses := listeners.addresses_if_moved(self.installation):
             return self._with_lost_address(addresses)
         return replace(evidence, obstacle=self._obstacle_to_start())
@@ -68,44 +68,34 @@ class CauseSearch:
         return obstacles.full_disk(self.installation.host, obstacles.WAL_BYTES if is_logged else obstacles.START_BYTES)
 
     def _with_lost_address(self, addresses: tuple[str, ...]) -> HostEvidence:
-        """Decide whether the host has moved, or the member's settings are those of another host."""
+        """Decide whether the host has moved, or a setting is wrong, which the check of the URLs names."""
         has_listed_address = any(hostname_of(url) in addresses for url in self.member.peer_urls)
-        if has_listed_address:
-            return replace(self.evidence, obstacle=listeners.other_settings(self.member, self.installation))
-        return replace(self.evidence, addresses_after_move=addresses)
+        return self.evidence if has_listed_address else replace(self.evidence, addresses_after_move=addresses)
 
     def _obstacle_to_start(self) -> Obstacle | None:
         installation = self.installation
         obstacle = (
             listeners.taken_port(installation, self.message_id)
-            or obstacles.denied_access(installation, self.message_id, self.texts)
+            or obstacles.denied_access(installation, self.message_id, self.texts, is_retired=self.evidence.is_retired)
             or obstacles.wrong_setting(installation, self.texts)
         )
         if obstacle is None and "no such file" in self.evidence.fatal_error.lower():
             obstacle = obstacles.missing_files(installation, self.texts)
         if obstacle is None and self.message_id in ("flag-unknown", "other-api"):
             obstacle = obstacles.removed_flags(installation, self.texts)
+        if obstacle is None and self.evidence.has_failed and "wal" in self.evidence.fatal_error.lower():
+            obstacle = None if self.evidence.log_index else obstacles.wal_dir_is_mount_point(installation.host)
         if obstacle is not None:
             return obstacle
         if self.evidence.data is DataState.PRESENT:
-            return obstacles.broken_program(installation) or self._unserved_peer_url()
-        # Without data, its listed peer URL matters only if it will be replaced at that URL.
-        if self.has_quorum and self.member.health is not Health.UNSTARTED:
-            return self._unserved_peer_url()
+            return obstacles.broken_program(installation)
         return None
 
-    def _unserved_peer_url(self) -> Obstacle | None:
-        if self.member.leader_id:  # its peers do reach it
-            return None
-        return listeners.unserved_peer_url(self.member, self.installation, is_running=self.evidence.is_running)
-
     def _obstacle_to_clients(self) -> Obstacle | None:
-        if self.member.health is Health.STOPPED:  # its client URL refuses connections
-            return listeners.unserved_client_url(self.member, self.installation)
         # etcd reads its certificates again for each connection.
         is_tls_failing = self.member.health is Health.TLS_REJECTED
         if is_tls_failing and (obstacle := obstacles.unreadable_files(self.installation, self.texts)):
             return obstacle
-        if not self.member.responds:
+        if not self.member.responds and self.member.health is not Health.STOPPED:  # a full member refuses nothing
             return listeners.connection_limit(self.installation)
         return None

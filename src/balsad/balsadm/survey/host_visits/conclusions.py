@@ -52,11 +52,14 @@ def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterSta
     if any(before.health is not after.health for before, after in zip(facts.members, visited, strict=True)):
         # A member that was assumed to serve is stopped.
         return LOWERED_STATES.get(facts.state, facts.state)
+    return facts.state
 
-    # Members that run, but cannot be asked, may well have a quorum.
-    running = [member for member in visited if member.host.is_running and not member.is_learner]
+
+def with_hidden_quorum(facts: Facts) -> Facts:
+    """Members that run, but cannot be asked, may well have a quorum."""
+    running = [member for member in facts.members if member.host.is_running and not member.is_learner]
     is_any_hidden = any(member.host.is_hidden_from_clients for member in running)
     may_have_hidden_quorum = is_any_hidden and len(running) >= quorum_of(len(facts.voters))
     if facts.state is ClusterState.NO_QUORUM and may_have_hidden_quorum:
-        return ClusterState.UNKNOWN
-    return facts.state
+        return replace(facts, state=ClusterState.UNKNOWN)
+    return facts

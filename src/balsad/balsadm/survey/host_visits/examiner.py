@@ -15,6 +15,7 @@ now; otherwise the member counts as one that has failed, and starting it again s
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -25,10 +26,12 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
+from balsad.balsadm.hosts.retirement import read_records
+from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
-from balsad.balsadm.survey.host_visits import listeners, obstacles
+from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
@@ -48,7 +51,7 @@ from balsad.balsadm.survey.host_visits.rejected_clients import find_rejected_cli
 from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
-from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
+from balsad.balsadm.survey.member_files.remote_db import DbInUse, applied_index, read_db
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,
@@ -98,12 +101,8 @@ class HostExaminer:
             )
 
     @property
-    def _peer_urls(self) -> frozenset[str]:
-        return frozenset(url for member in self.facts.members for url in member.peer_urls)
-
-    @property
     def _peer_hosts(self) -> frozenset[str]:
-        return frozenset(map(hostname_of, self._peer_urls))
+        return frozenset(hostname_of(url) for member in self.facts.members for url in member.peer_urls)
 
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
         if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
@@ -133,9 +132,6 @@ class HostExaminer:
         elif isinstance(problem, SettingsUnreadable) and not member.health.is_serving:
             obstacle = obstacles.setting_obstacle(evidence.reason, evidence.command)
             evidence = replace(evidence, obstacle=obstacle)
-        elif member.health is Health.UNSTARTED and evidence.access is HostAccess.UNCLEAR and not host.pod:
-            # `member add` may have been given another peer URL than the new server has.
-            evidence = replace(evidence, obstacle=listeners.other_peer_url(member, host, self._peer_urls))
         elif member.health in (Health.STOPPED, Health.DOWN) and lacks_settings:
             # Its unit or its settings may have been removed, while its data is still there.
             evidence = replace(evidence, obstacle=obstacles.data_without_settings(member, host))
@@ -162,6 +158,8 @@ class HostExaminer:
         try:
             visit = visit.with_evidence(wrong_keys=read_wrong_keys(host))
             return replace(visit, db_index=read_db(host, applied_index))
+        except DbInUse:  # a member that keeps writing its db file does not skip entries
+            return visit
         except Problem as problem:
             return visit.with_evidence(unread_files=unknown_because(self.texts, problem))
 
@@ -173,10 +171,16 @@ class HostExaminer:
         diagnosis = self._read_log(installation)
         if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
+        is_retired = _is_retired(host)
+        if is_retired:  # each start fails on balsadm's own blocking file, whatever etcd says about it
+            diagnosis = replace(
+                diagnosis, running=False, is_fatal=False, log_line="", message_id="", settings=(), setting_places=""
+            )
         basics = replace(
             with_logged_error(_read_settings_and_mounts(installation), diagnosis, self._peer_hosts),
             is_running=has_live_process(member, installation, diagnosis),
             bootstrap=read_bootstrap(installation, self.texts),
+            is_retired=is_retired,
         )
 
         is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings_and_mounts` finds
@@ -232,6 +236,12 @@ def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosi
     if is_explained and not diagnosis.is_fatal:  # its warnings are only symptoms, and their advice leads away
         diagnosis = replace(diagnosis, log_line="", message_id="")
     return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+
+
+def _is_retired(host: MemberHost) -> bool:
+    with suppress(HostFailed):  # the check of its data reports a directory that cannot be read
+        return read_records(host).retirement is not None
+    return False
 
 
 def _wait_for_starting_container(host: MemberHost) -> None:

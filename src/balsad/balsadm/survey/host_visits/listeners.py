@@ -1,26 +1,20 @@
-"""Tests whether a member can listen, and does listen, where its peers and clients expect it. Raises Problem.
+"""Tests whether a member's host has moved, and whether the member can use its ports. Raises Problem.
 
 `cause_search.py` runs these independent tests for a member that does not serve. Each returns the cause with a command
-for the operator (an `Obstacle`), or None if it proves no fault. `member` has the URLs in the cluster's member list, and
-`installation.server` has the settings on the host, if they were found.
-
-Example: the list has https://10.0.0.1:2380, but `listen-peer-urls` is https://127.0.0.1:2380.
+for the operator (an `Obstacle`), or None if it proves no fault. `survey/links` checks the URLs themselves.
 """
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
 from typing import Final
-from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.loopback import is_loopback
-from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.network import assigned_addresses, resolve_name
@@ -70,15 +64,6 @@ def configured_address(member: MemberFacts, installation: Installation) -> str |
         return None
     is_translated = member.health.is_running and machine.can_connect(member.peer_urls[0])
     return None if is_translated else hostname_of(new_url)
-
-
-def other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
-    """Describe settings that listen at an address of another host. Call it only if `addresses_if_moved` found any."""
-    server, host = installation.server, installation.host
-    assert server is not None
-    listened = ", ".join(_external_listen_addresses(server))
-    facts = {"name": server.name, "listened": listened, "url": member.peer_urls[0], "source": server.source}
-    return Obstacle(id="other-settings", command=supervisor_of(host).log_command(), facts=facts)
 
 
 def _external_listen_addresses(server: EtcdServer) -> list[str]:
@@ -140,77 +125,6 @@ def connection_limit(installation: Installation, *, is_responding: bool = False)
     for client, connections in clients.most_common(1):
         facts |= {"variant": "client", "client": client, "connections": connections}
     return Obstacle(id="connection-limit", command=command, facts=facts)
-
-
-# ---- URLs
-
-
-def other_peer_url(member: MemberFacts, host: MemberHost, listed_urls: frozenset[str]) -> Obstacle | None:
-    """Find a server on the host that is set up for this cluster, at another peer URL than the member was added with."""
-    for installed in find_installed(host):
-        server = installed.server
-        is_for_this_cluster = any(url in listed_urls for _, url in installed.initial_peers)
-        if is_for_this_cluster and server.peer_urls and listed_urls.isdisjoint(server.peer_urls):
-            remove = balsadm("member remove", member.id, "--gone")
-            add = balsadm("recover member", server.name, "--peer-url", server.peer_urls[0])
-            facts = {"listed": member.peer_urls[0], "name": server.name, "url": server.peer_urls[0]}
-            return Obstacle(id="other-peer-url", command=chain(remove, add), facts=facts)
-    return None
-
-
-def unserved_peer_url(member: MemberFacts, installation: Installation, *, is_running: bool) -> Obstacle | None:
-    """Find a listed peer URL at which the member's settings do not listen, and to which no proxy leads either."""
-    host, server = installation.host, installation.server
-    listened = _mismatched_setting(installation, "listen-peer-urls", member.peer_urls)
-    if server is None or listened is None:
-        return None
-    url = member.peer_urls[0]
-    if not is_running and url in server.peer_urls:  # a proxy may refuse connections while the member is stopped
-        return None
-    own_ports = {port for _, port in listen_addresses(server)}
-    # Something other than the member accepts connections at the listed URL.
-    has_proxy = _port_of(url) not in own_ports and machine_of(host).can_connect(url)
-    if has_proxy:
-        return None
-    facts = {"url": url, "listened": listened, "source": server.source, "member_id": member.id}
-    return Obstacle(id="peer-url-unserved", command=supervisor_of(host).log_command(), facts=facts)
-
-
-def unserved_client_url(member: MemberFacts, installation: Installation) -> Obstacle | None:
-    """Find an advertised client URL at which the member's settings do not listen."""
-    listened = _mismatched_setting(installation, "listen-client-urls", member.client_urls)
-    if listened is None:
-        return None
-    facts = {"url": member.client_urls[0], "listened": listened}
-    return Obstacle(id="client-url-unserved", command=supervisor_of(installation.host).log_command(), facts=facts)
-
-
-def _mismatched_setting(installation: Installation, setting: str, urls: Sequence[str]) -> str | None:
-    """Return the value of a listen setting if it certainly serves none of these URLs."""
-    server = installation.server
-    if server is None or server.settings is None or not supervisor_of(installation.host).runs_on_host(server):
-        return None
-    # A wrapper script may set what the settings lack.
-    default = DEFAULT_LISTEN_URLS[setting] if server.settings.is_direct else ""
-    value = server.flags.get(setting, default)
-    listen_urls = [url.strip() for url in value.split(",")]
-
-    has_variables = "$" in value or "%" in value
-    all_have_ports = all(_port_of(url) for url in [*listen_urls, *urls])
-    if not urls or has_variables or not all_have_ports:
-        return None
-    if any(_may_serve(listen_url, url) for listen_url in listen_urls for url in urls):
-        return None
-    return value
-
-
-def _may_serve(listen_url: str, url: str) -> bool:
-    """Whether a listener can get the connections to a URL. Behind address translation, their hosts differ."""
-    if urlsplit(listen_url).scheme != urlsplit(url).scheme or _port_of(listen_url) != _port_of(url):
-        return False
-    listen_host = hostname_of(listen_url)
-    is_loopback_only = listen_host not in ("0.0.0.0", "::") and is_loopback(listen_host)
-    return not is_loopback_only or is_loopback(hostname_of(url))
 
 
 def _port_of(url: str) -> int | None:

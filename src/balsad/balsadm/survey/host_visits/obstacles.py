@@ -16,7 +16,13 @@ from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories, usual_data_dirs
+from balsad.balsadm.hosts.directories import (
+    free_bytes,
+    has_foreign_files,
+    is_mount_point,
+    nonempty_directories,
+    usual_data_dirs,
+)
 from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.inspection import has_program_on_host
 from balsad.balsadm.hosts.installed_program import require_program
@@ -92,9 +98,13 @@ def foreign_owner(host: MemberHost, message_id: str) -> Obstacle | None:
     return Obstacle(id="ownership", command=command, facts={"path": ", ".join(paths), "user": host.user})
 
 
-def denied_access(installation: Installation, message_id: str, texts: Texts) -> Obstacle | None:
+def denied_access(
+    installation: Installation, message_id: str, texts: Texts, *, is_retired: bool = False
+) -> Obstacle | None:
     """Find all that the member's user cannot open, in its data and among its other files, with one command for both."""
     files = unreadable_files(installation, texts)
+    if is_retired:  # the blocking file belongs to root on purpose
+        return files
     # etcd exits at the first file, so its log says nothing about the data.
     data = foreign_owner(installation.host, message_id if files is None else "file-not-accessible")
     if data is None or files is None:
@@ -198,6 +208,14 @@ def log_elsewhere(host: MemberHost) -> Obstacle | None:
         return None
     command = host.command_from_here(command_line("ls", "-l", default))
     return Obstacle(id="log-elsewhere", command=command, facts={"path": host.wal_dir, "other": default})
+
+
+def wal_dir_is_mount_point(host: MemberHost) -> Obstacle | None:
+    """etcd creates its WAL directory by renaming another one, which cannot replace a mount point."""
+    if not host.wal_dir or not is_mount_point(machine_of(host), host.wal_dir):
+        return None
+    command = host.command_from_here(command_line("findmnt", host.wal_dir))
+    return Obstacle(id="wal-mount-point", command=command, facts={"path": host.wal_dir.rstrip("/")})
 
 
 def data_without_settings(member: MemberFacts, host: MemberHost) -> Obstacle | None:

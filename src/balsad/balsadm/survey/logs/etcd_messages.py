@@ -212,6 +212,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "read-only-disk": ("read-only file system",),
     "entry-undecodable": ("unmarshal should never fail", "panic: proto:"),
+    "old-log-undecodable": ("unmarshal should never fail (proto: cannot parse invalid wire-format data)",),
     "file-system-damaged": ("structure needs cleaning",),
     "out-of-memory": (
         "killed by the OOM killer",
@@ -318,6 +319,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "certificate is not valid for any names",
         "does not match any of DNSNames",
     ),
+    "certificate-usage": ("certificate specifies an incompatible key usage", "incompatible key usage"),
     "certificate-key-mismatch": ("private key does not match public key",),
     "plain-for-tls": (
         "first record does not look like a TLS handshake",

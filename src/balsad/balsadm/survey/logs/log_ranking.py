@@ -43,9 +43,10 @@ _TRACE_LINES_MAX: Final = 100
 """In the console format, a stack trace is between a fatal line and Go's repetition of it."""
 _HARMLESS: Final = re.compile(
     r"skipped leadership transfer|rejected connection.*use of closed network connection"
+    r'|rejected connection.*"error": ?"EOF"'
     r"|rejected (stream from remote peer|Raft message from removed member)"
 )
-"""Every orderly shutdown logs the first two. The last is about another member, which was removed."""
+"""Every orderly shutdown logs the first two, and a test of a port the third. The last is about a removed member."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _CLOSING: Final = "closing etcd server"
@@ -63,6 +64,7 @@ _PROBES_MAX: Final = 15
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
 
+_FAILED_RUNS_MIN: Final = 2
 _SIGNALLED: Final = "stopped-by-signal"
 _REPEATED_WITHIN: Final = timedelta(minutes=15)
 _EXITS: Final = frozenset({"member-removed", "out-of-memory", "unit-not-started"})
@@ -270,6 +272,19 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
             return LoggedError(line, messages[-1].id if messages else None, is_fatal=True)
         recent.insert(0, line)
     return _find_main_warning(recent) if is_running else None
+
+
+def has_failed_repeatedly(lines: Sequence[str]) -> bool:
+    """Whether the two runs before the present one have ended with an error, and none of the three has served."""
+    failed_runs, is_counted = 0, False
+    for line, messages in _search_backwards("\n".join(lines)):
+        if _SERVING in line or failed_runs == _FAILED_RUNS_MIN:
+            break
+        if _STARTING.search(line):
+            is_counted = False
+        elif not is_counted and _is_exit(line, messages):
+            failed_runs, is_counted = failed_runs + 1, True
+    return failed_runs == _FAILED_RUNS_MIN
 
 
 def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -21,14 +22,22 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.terminal import printable
-from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_last_words, find_repeated_stop
+from balsad.balsadm.survey.logs.log_ranking import (
+    LoggedError,
+    find_last_error,
+    find_last_words,
+    find_repeated_stop,
+    has_failed_repeatedly,
+)
 from balsad.balsadm.texts import Note, Texts
 
 if TYPE_CHECKING:
-    from balsad.balsadm.hosts.supervisors.interface import MemberState, StartFault
+    from balsad.balsadm.hosts.supervisors.interface import MemberState, StartFault, Supervisor
 
 _LOG_LINES: Final = 300
 """Enough to reach the message of a Go panic, which its stack traces follow."""
+_START_S: Final = 8.0
+"""A start that fails because of its peers first waits for each of them."""
 _SHOWN_CHARACTERS_MAX: Final = 500
 ADVISES_REPAIR: Final = frozenset(
     {
@@ -153,6 +162,8 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         diagnosis = replace(diagnosis, state=_safe(state.description), running=state.running)
         diagnosis = replace(diagnosis, log_command=supervisor.log_command())
         lines = supervisor.log(_LOG_LINES)
+        if state.running and not host.pod and _is_in_crash_loop(supervisor, diagnosis, lines):
+            diagnosis, lines = replace(diagnosis, running=False), supervisor.log(_LOG_LINES)
         if state.running and with_log(diagnosis, lines).is_fatal:  # caught in a crash loop, maybe before etcd runs
             state = replace(state, start_fault=supervisor.state().start_fault)
     except Problem as problem:
@@ -168,6 +179,18 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
                 place = texts("setting.in-file", path=limit.path, line=limit.line, key=limit.key)
                 return replace(diagnosis, settings=(limit.key.partition("=")[0],), setting_places=_safe(place))
     return diagnosis
+
+
+def _is_in_crash_loop(supervisor: Supervisor, diagnosis: MemberDiagnosis, lines: Sequence[str]) -> bool:
+    """After repeated failures, wait for the outcome of the present start: the cause may have been corrected."""
+    if with_log(diagnosis, lines).is_fatal or not has_failed_repeatedly(lines):
+        return False
+    pid, deadline = supervisor.pid(), time.monotonic() + _START_S
+    while pid and supervisor.pid() == pid:
+        if time.monotonic() >= deadline or not has_failed_repeatedly(supervisor.log(_LOG_LINES)):
+            return False
+        time.sleep(0.3)
+    return True
 
 
 def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosis:

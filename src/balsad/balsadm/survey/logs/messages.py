@@ -38,6 +38,7 @@ _OF_ANY_PROGRAM: Final = _ENVIRONMENT | {
     *("service-failed", "unit-timeout", "config-file-invalid"),
     *("address-in-use", "connection-refused", "deadline-exceeded", "patroni-no-etcd", "message-too-large"),
     *("authority-unknown", "certificate-expired", "certificate-names", "certificate-refused"),
+    "certificate-usage",
 }
 """Messages that may have nothing to do with etcd."""
 _SIGN_OF_ETCD: Final = re.compile(r"(?i)etcd|balsad|raft|\bmember\b|:23(79|80)\b")
@@ -58,6 +59,8 @@ _SUPERSEDED: Final = {
     "gateway-off": ("patroni-no-etcd",),
 }
 """A text that has the message on the left is not also explained by the vaguer ones on the right."""
+_OUTER_PHRASES: Final = frozenset({"error reading server preface", "rejected connection"})
+"""Go puts the cause of an error after these. They count only if that cause is unknown."""
 GENERIC: Final = frozenset({"start-failed", "internal-error", "service-failed"})
 """Explained only if the text has no other known message."""
 
@@ -75,6 +78,7 @@ class _Search:
     """How one phrase of a message is found in normalized text."""
 
     message: Message
+    phrase: str
     longest_word: str
     """It is cheaper to look for than the pattern, and rules out most texts."""
     pattern: re.Pattern[str]
@@ -87,6 +91,7 @@ class _Hit:
     message: Message
     start: int
     end: int
+    is_outer: bool
 
     @property
     def length(self) -> int:
@@ -129,7 +134,8 @@ def find_messages(text: str) -> list[Message]:
     hits = []
     for search in _searches():
         if search.longest_word in normalized and (match := search.pattern.search(normalized)):
-            hits.append(_Hit(search.message, match.start(), match.end()))
+            hits.append(_Hit(search.message, match.start(), match.end(), search.phrase in _OUTER_PHRASES))
+    hits = [hit for hit in hits if not (hit.is_outer and any(other.start >= hit.end for other in hits))]
     # Superseded hits go first: a longer, vaguer phrase would otherwise displace the exact one that it overlaps.
     hits = _without_overlaps(_without_superseded(hits))
     if any(hit.message.id in _ENVIRONMENT for hit in hits):
@@ -157,6 +163,23 @@ def _without_overlaps(hits: Sequence[_Hit]) -> list[_Hit]:
         if not any(hit.overlaps(longer) or hit.message == longer.message for longer in kept):
             kept.append(hit)
     return kept
+
+
+def quote(message: Message, text: str) -> str:
+    """Return the words of a text in which the message was found, as they are written there."""
+    gap = r"""(?:[\\"'`“”‘’]|\s|(?<=\\)[nt])*"""  # what `_normalize` removes, or turns into a space
+    found = []
+    for phrase in catalogue().get(message.id, (message.phrase,)):
+        for spelled in (phrase, _without_prefix(phrase)):
+            parts = (gap.join(map(re.escape, _normalize(part).replace(" ", ""))) for part in spelled.split("*"))
+            if match := re.search(".{1,200}?".join(parts), text, re.IGNORECASE):
+                found.append((spelled not in _OUTER_PHRASES, phrase == message.phrase, len(spelled), match[0]))
+    return " ".join(max(found)[-1].split()) if found else message.phrase
+
+
+def _without_prefix(phrase: str) -> str:
+    """Other programs often omit it."""
+    return re.sub(r"^etcdserver: (mvcc: )?", "", phrase)
 
 
 def may_be_unrelated(message: Message, text: str) -> bool:
@@ -205,7 +228,7 @@ def _searches() -> list[_Search]:
 
 def _compile(message: Message, phrase: str) -> _Search:
     """Build the search for a phrase, which matches only whole words."""
-    phrase = re.sub(r"^etcdserver: (mvcc: )?", "", phrase)  # other programs often omit this prefix
+    phrase = _without_prefix(phrase)
     normalized = _normalize(phrase)
     pattern = "[^\n]{1,200}?".join(re.escape(part) for part in normalized.split("*"))
     if phrase[0].isalnum():
@@ -213,4 +236,4 @@ def _compile(message: Message, phrase: str) -> _Search:
     if phrase[-1].isalnum():
         pattern = rf"{pattern}\b"
     longest_word = max(re.split(r"[ *]", normalized), key=len)
-    return _Search(message, longest_word, re.compile(pattern))
+    return _Search(message, phrase, longest_word, re.compile(pattern))

@@ -36,6 +36,13 @@ class UnreadableDb(SystemFailure):
         super().__init__("system", path=path, reason=reason)
 
 
+class DbInUse(UnreadableDb):
+    """Its member has reused the pages while they were read, which is no damage."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path, "the file changed while it was read")
+
+
 class _RemoteFile:
     """Takes the place of the memory map of a bbolt `View`. A missing file is empty. A read error is a ValueError."""
 
@@ -80,17 +87,30 @@ def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | 
     Returns None if the file is missing or empty. Raises UnreadableDb, or another Problem if the host fails.
     """
     path = path or f"{host.data_dir}/member/snap/db"
+    reason = ""
     for _ in range(_ATTEMPTS):
+        transaction = None
         try:
             file = _RemoteFile(machine_of(host), path)
             if not len(file):
                 return None
-            view = View(path, _newest_meta(file), file)
+            meta = _newest_meta(file)
+            transaction = meta.txid
+            view = View(path, meta, file)
             view.load_buckets()
             return read(view)
         except (StorageError, ValueError, LookupError, TypeError, struct.error) as error:
             reason = str(error)
+    if transaction is not None and _has_changed(host, path, transaction):
+        raise DbInUse(path)
     raise UnreadableDb(path, reason)
+
+
+def _has_changed(host: MemberHost, path: str, transaction: int) -> bool:
+    try:
+        return _newest_meta(_RemoteFile(machine_of(host), path)).txid != transaction
+    except ValueError:
+        return False
 
 
 def plausible_revision(view: View) -> int:

@@ -31,6 +31,7 @@ from balsad.balsadm.hosts.retirement import HostRecords, read_records
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import HostSkipped, on_all
 from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, OpenRepair, Unread
@@ -125,16 +126,18 @@ def _with_unfinished(
     depth: Depth,
 ) -> Facts:
     def examine(member: KnownMember) -> ServerRecords | None:
-        """Only a thorough survey visits its host, which may be off."""
         read = next((server for server in own if is_same_server(member, server.member)), None)
-        return read or (read_server(sources.session, member) if depth.is_thorough else None)
+        return read or (read_server(sources.session, member) if depth.uses_ssh else None)
 
-    missing = record.missing_from(map(_known, facts.voters))
+    seen = [old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members]
+    missing = record.after_joins(seen).missing_from(map(_known, facts.voters))
     waiting = []
     for member, server in zip(missing, on_all(missing, examine), strict=True):
         if server is not None and server.records.retirement is not None and server.records.retirement.is_removed:
             continue
         learner = next((other.name for other in facts.members if is_same_server(member, _known(other))), "")
+        if server is not None and not learner and _has_joined_and_left(server, record):
+            continue
         host = _state_of_host(server, record, is_listed=bool(learner))
         waiting.append(WaitingMember(name=member.name, peer_url=member.peer_urls[0], host=host, learner=learner))
 
@@ -152,6 +155,18 @@ def _with_unfinished(
     )
     repair = facts.repair or _running_operation(sources, [*own, *listed], depth)
     return replace(facts, unfinished_rebuild=unfinished, repair=repair)
+
+
+def _has_joined_and_left(server: ServerRecords, record: RebuildRecord) -> bool:
+    """Whether an unlisted server has data of the rebuilt cluster, other than that of a learner which balsadm added."""
+    if server.failure is not None or server.records.retirement is not None:
+        return False
+    with suppress(Problem, OSError):  # it then counts as unconfirmed
+        (position,) = read_positions([server.installation.host])
+        was_added_by_hand = server.records.rebuild is None
+        was_voter = server.member.name not in record.after_joins(position.members).waiting
+        return f"{position.cluster_id:x}" == record.cluster_id and (was_added_by_hand or was_voter)
+    return False
 
 
 def _state_of_host(server: ServerRecords | None, record: RebuildRecord, *, is_listed: bool) -> WaitingHost:

@@ -25,7 +25,15 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD, DataCopy
-from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, HostEvidence, Rival, Stranger
+from balsad.balsadm.survey.readings.host import (
+    EMPTY_REVISION,
+    DataState,
+    HostAccess,
+    HostEvidence,
+    Obstacle,
+    Rival,
+    Stranger,
+)
 from balsad.balsadm.survey.readings.rebuild import RetiredServer, UnfinishedRebuild
 
 if TYPE_CHECKING:
@@ -276,6 +284,8 @@ class Facts:
 
     Only those that run have client URLs.
     """
+    broken_links: tuple[Obstacle, ...] = ()
+    """The faults of URLs that keep no listed member from serving now. The others are in `HostEvidence.obstacle`."""
     has_errors: bool = False
     """Whether a check has found an error."""
     load_balancer: str = ""

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.hosts.wrong_keys import WrongKeys
     from balsad.balsadm.survey.member_files.data_position import DataPosition
+    from balsad.balsadm.survey.readings.links import BrokenLink
 
 EMPTY_REVISION: Final = 1
 """The revision of a store to which no key was ever written."""
@@ -64,6 +65,8 @@ class Obstacle:
     command: Advice
     """What removes it or, if only the operator can decide that, what shows it."""
     facts: Mapping[str, object] = field(default_factory=dict)
+    link: BrokenLink | None = None
+    """Set if the check of the URLs has found it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -174,6 +177,8 @@ class HostEvidence:
     # ---- its data
     data: DataState = DataState.UNKNOWN
     data_dir: str = ""
+    is_retired: bool = False
+    """Whether balsadm's blocking file is in the place of its data."""
     other_data_dir: str = ""
     """A directory nearby that has a member's data, if its own has none."""
     misplaced_data: MisplacedData | None = None

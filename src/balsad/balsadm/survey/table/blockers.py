@@ -4,7 +4,7 @@
 
     scaled_down            a StatefulSet lacks pods                      `kubectl scale`
     skipping_members       a member was started without its WAL          stop it
-    host_obstacles         a host shows a cause, such as a full disk     the command for that cause
+    host_obstacles         a host shows a cause, such as a wrong URL     the command for that cause
     invalid_certificates   one has expired, or lacks an address          `certs renew`
     stopped_members        members with data are stopped or hung         start them, in a safe order
     running_members        a member runs, but does not serve             a command that shows why
@@ -20,6 +20,8 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import place_of
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import DataState, Obstacle
+from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 from balsad.balsadm.survey.table.actions import (
     RecoverMember,
     RecoverQuorum,
@@ -38,6 +40,7 @@ from balsad.balsadm.survey.table.situation import (
     Situation,
     SituationId,
     offered,
+    recover_with,
     repaired_by,
 )
 from balsad.balsadm.survey.table.start_order import first_to_start
@@ -64,14 +67,43 @@ def skipping_members(case: Case) -> Iterator[Situation]:
 
 def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
     """Yield one situation for each kind of obstacle, with the commands for all its hosts. `only` selects one kind."""
-    commands_by_kind: dict[str, dict[str, tuple[MemberFacts, Advice]]] = {}
+    by_kind: dict[str, list[tuple[MemberFacts, Obstacle]]] = {}
     for member in case.having(Condition.BLOCKED):
         obstacle = member.host.obstacle
         assert obstacle is not None  # that is what BLOCKED means
         if only is None or obstacle.id == only:
-            commands_by_kind.setdefault(obstacle.id, {})[member.name] = member, obstacle.command
-    for by_member in commands_by_kind.values():
-        yield Situation(SituationId.BLOCKED, tuple(by_member), on_each_host(by_member.values()), otherwise=RECOVER)
+            by_kind.setdefault(obstacle.id, []).append((member, obstacle))
+    for group in by_kind.values():
+        members, link = [member for member, _ in group], group[0][1].link
+        command = on_each_host((member, obstacle.command) for member, obstacle in group)
+        situation = Situation(SituationId.BLOCKED, names_of(members), command, otherwise=RECOVER)
+        yield situation if link is None else _for_link(case, situation, link, members)
+    if only is None and (not case.facts.members or case.facts.has_no_data):  # their list may lack that server
+        for obstacle in case.facts.broken_links:
+            assert obstacle.link is not None
+            situation = Situation(SituationId.BLOCKED, (obstacle.link.member,), obstacle.command, otherwise=RECOVER)
+            yield _for_link(case, situation, obstacle.link, ())
+
+
+def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Sequence[MemberFacts]) -> Situation:
+    """Say what the command of a broken link is for."""
+    if link.is_renewable:
+        renewal = RenewCertificates(case.facts.has_expired_ca)
+        if case.facts.has_no_data:  # a renewal waits for the members, which may need more than that
+            return replace(situation, command=renewal.line).with_facts(variant="renew")
+        return repaired_by(renewal, SituationId.CERTIFICATES, *situation.members, variant="link")
+    if link.test:
+        return replace(situation, command=link.test).with_facts(variant="test")
+    if link.cause is Cause.OTHER_PEER_URL and case.facts.has_quorum:
+        return replace(situation, otherwise="").with_facts(variant="add-again")
+    if case.facts.has_no_data or not case.facts.members:
+        return replace(situation, otherwise=recover_with("--from", "FILE")).with_facts(variant="new")
+    if not case.facts.has_quorum:
+        if all(member.health is Health.UNSTARTED for member in members):
+            return replace(situation, otherwise=RecoverQuorum().line).with_facts(variant="awaited")
+        if any(member.host.data is DataState.MISSING or member.host.has_only_bootstrap_data for member in members):
+            situation = replace(situation, command=RECOVER)  # a start could found an empty cluster
+    return replace(situation, otherwise="" if situation.command == RECOVER else RECOVER).with_facts(variant="link")
 
 
 def on_each_host(commands: Iterable[tuple[MemberFacts, Advice]]) -> Advice:

@@ -16,7 +16,8 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.survey.readings.host import DataState, HostAccess
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess
+from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 
 
 class Condition(Enum):
@@ -83,14 +84,33 @@ _BY_HEALTH: Final = {
 
 def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
     """Classify a member. The first test that applies decides, so causes come before their symptoms."""
-    host, health = member.host, member.health
     if member.is_zombie:
         return Condition.ZOMBIE
     if member.name in answers.gone and not member.is_alive:
         return Condition.ABSENT
+    condition, obstacle = _condition_apart_from_links(member, facts, answers), member.host.obstacle
+    if obstacle is not None and obstacle.link is not None and _blocks(obstacle.link, condition, facts, answers):
+        return Condition.BLOCKED
+    return condition
+
+
+def _blocks(link: BrokenLink, condition: Condition, facts: Facts, answers: Answers) -> bool:
+    """Whether a broken link must be corrected first. It is reported in any case."""
+    if condition is Condition.STOPPED:  # a start changes no data, and may bring the quorum back
+        return link.prevents_start
+    if link.cause not in (Cause.FIRST_START, Cause.OTHER_PEER_URL):
+        return True
+    if facts.has_quorum:  # `recover member` writes the other settings for a first start
+        return link.setting in ("name", "initial-advertise-peer-urls")
+    has_copy = bool(facts.restorable_revision) or any(copy.revision > EMPTY_REVISION for copy in facts.copies)
+    return not answers.source and (condition is Condition.UNSTARTED or not has_copy)  # and so does a restore
+
+
+def _condition_apart_from_links(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
+    host, health = member.host, member.health
     if health is Health.UNSTARTED and not facts.has_quorum:
         return Condition.UNSTARTED  # whatever else keeps it from joining
-    if host.obstacle is not None:
+    if host.obstacle is not None and host.obstacle.link is None:
         return Condition.BLOCKED
     if host.addresses_after_move or has_new_address(member, answers):
         return Condition.MOVED

@@ -26,7 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "audit.more": "Only the first {limit} matches are shown. Use --limit, --since or --until to see others.",
     "audit.expired": "(lease expired)",
     "audit.others": " and {count} more",
-    "audit.lost": "{count} entries were lost here because the disk was full or too slow",
+    "audit.lost": "{count} {count:entry was|entries were} lost here because the disk was full or too slow",
     "problem.audit-which": "No member with an audit log runs on this machine. Name the file, for example: --log /var/log/etcd/audit.log. A balsad member writes one when started with --audit-log-path.",
     "problem.audit-when": "`{text}` is not a valid time. Use, for example, 2h, 15:00 or 2026-12-18T15:00.",
     "problem.audit-unreadable": "Cannot read {path}: {reason}.",

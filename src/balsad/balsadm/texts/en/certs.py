@@ -24,6 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "column.cert-problems": "PROBLEMS",
     "step.certs-sign": "Sign {count} {count:certificate|certificates} with {keys}; the key stays on its host",
     "step.certs-sign-names": "Sign {count} {count:certificate|certificates} with {keys}, and add the missing addresses {names}; the key stays on its host",
+    "step.certs-sign-usages": "Sign {count} {count:certificate|certificates} with {keys}, and add what is missing: {names}; the key stays on its host",
     "step.certs-replace": "Replace on {host}, keeping the old files: {paths}",
     "step.certs-restart": "Restart at the same time: {members}",
     "step.certs-connect": "Connect with the new certificates and wait until the members are healthy",

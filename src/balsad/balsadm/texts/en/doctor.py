@@ -127,7 +127,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.fragmented": "{share} % of the database file of {about} is free space that defragmentation would reclaim.",
     "finding.no-compaction": "The history has never been compacted and has {revision} revisions: automatic compaction is off, or its retention has not passed yet. ¶To keep only the last hour (older revisions can then no longer be read or watched), start etcd with:",
     "finding.leader-changes": "The leader changed {count} times in {hours} h. ¶The usual cause is a slow disk or network:",
-    "finding.applied-behind": "{about} is {count} log entries behind.",
+    "finding.applied-behind": "{about} is {count} log {count:entry|entries} behind.",
     "finding.cert-expiry": "The certificate of {about} expires on {date}.",
     "finding.cert-expiry.expired": "The certificate of {about} expired on {date}.",
     "finding.cert-expiry.early": "The certificate of {about} is not valid before {date}. ¶Check the clocks of this machine and of the hosts:",

@@ -85,7 +85,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.removal-finalizes": "An upgrade is unfinished. Without {about}, the cluster version rises to {version}, as with `upgrade --finalize`.",
     "problem.program-too-old": "{member} would start as etcd {found}, which cannot open data of etcd {version}. Nothing was changed. Install etcd {version} on {host}, or use `balsadm upgrade --to RELEASE` if the cluster is healthy. For a restore, you can also choose a backup from before the upgrade.",
     "problem.release-drops-writes": "{member} would join as etcd {version}. With authentication, that release then drops the writes of all users but root. Nothing was changed. Install a later patch release on {host}, or rebuild all members at once, which needs a short outage.",
-    "problem.peer-untrusted": "{member} could not join, because it and its peers trust different CAs: the issuer of {file} is missing from {ca_file}. Nothing was changed. Give the host of {member} the cluster's CA file and certificates from that CA, and repeat this command.",
     "operation.host-lost": "If the host of {member} is permanently lost: {command}",
     "operation.checks-again": "Locking the cluster and checking the plan again.",
     "loss.none": "No acknowledged write to a key is lost.",

@@ -138,7 +138,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.source-was-corrupt": "The source had a CORRUPT alarm, so its keys may be wrong. All members now have these keys, and the alarm is cleared. ¶Compare them with a backup:",
     "finding.source-corrupt": "The source has a CORRUPT alarm, so its keys may be wrong. All members would get these keys. If another member or a backup is more trustworthy, name that one.",
     "finding.old-data-may-be-needed": "The cluster is down or has lost data, so these files may be the only copy. ¶Unless the repair needs their disk space, repair the cluster first:",
-    "rebuild.tail": "Restored from {member}, including {count} log entries above its commit index.",
+    "rebuild.tail": "Restored from {member}, including {count} log {count:entry|entries} above its commit index.",
     "rebuild.done": "{name} is serving again.",
     "rebuild.serves-alone": "{name} accepts writes again since {time}. They are only on the disk of {member} until a second member has joined.",
     "rebuild.join-failed": "{member} could not join: {reason}",

@@ -5,6 +5,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "setting.in-file": "{path}, line {line} ({key})",
     "setting.in-supervisor": "{source} ({key})",
+    "setting.in-process": "the settings with which process {pid} was started",
     "start-fault.no-directory": "200/CHDIR: the directory {path} does not exist",
     "start-fault.not-entered": "200/CHDIR: the unit's user could not enter {path}",
     "start-fault.no-program": "203/EXEC: the program {path} does not exist",

@@ -24,6 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "column.cert-problems": "问题",
     "step.certs-sign": "使用 {keys} 签发 {count} 个证书；私钥不离开其主机",
     "step.certs-sign-names": "使用 {keys} 签发 {count} 个证书，并添加缺少的地址 {names}；私钥不离开其主机",
+    "step.certs-sign-usages": "使用 {keys} 签发 {count} 个证书，并添加缺少的内容：{names}；私钥不离开其主机",
     "step.certs-replace": "在 {host} 上替换以下文件并保留旧文件：{paths}",
     "step.certs-restart": "同时重启：{members}",
     "step.certs-connect": "使用新证书连接，并等待成员恢复健康",

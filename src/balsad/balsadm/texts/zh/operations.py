@@ -85,7 +85,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.removal-finalizes": "升级尚未完成。没有 {about} 后，集群版本会升至 {version}，效果与 `upgrade --finalize` 相同。",
     "problem.program-too-old": "{member} 将以 etcd {found} 启动，无法打开 etcd {version} 的数据。未做任何更改。请在 {host} 上安装 etcd {version}；如果集群健康，可使用 `balsadm upgrade --to RELEASE`。恢复时也可以选择升级之前的备份。",
     "problem.release-drops-writes": "{member} 将以 etcd {version} 加入。启用认证时，该版本加入后会丢弃 root 以外所有用户的写入。未做任何更改。请在 {host} 上安装更新的补丁版本，或同时重建所有成员（需要短暂停机）。",
-    "problem.peer-untrusted": "{member} 无法加入，因为它与其他成员信任的 CA 不同：{ca_file} 中没有 {file} 的签发者。未做任何更改。请为 {member} 的主机换上集群的 CA 文件和该 CA 签发的证书，然后重新运行此命令。",
     "operation.host-lost": "如果 {member} 的主机已永久丢失：{command}",
     "operation.checks-again": "正在锁定集群并再次检查计划。",
     "loss.none": "不会丢失任何已确认的键写入。",

@@ -5,6 +5,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "setting.in-file": "{path} 第 {line} 行（{key}）",
     "setting.in-supervisor": "{source}（{key}）",
+    "setting.in-process": "进程 {pid} 启动时所用的设置",
     "start-fault.no-directory": "200/CHDIR：目录 {path} 不存在",
     "start-fault.not-entered": "200/CHDIR：该单元的用户无法进入 {path}",
     "start-fault.no-program": "203/EXEC：程序 {path} 不存在",

@@ -49,6 +49,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.upgrade-zombie": "{about} 的数据库中有僵尸成员 {name}（{member_id}），它并不在集群中，升级后会被计入多数派。¶清除方法：",
     "finding.upgrade-member-list": "{about} 的数据库缺少以下成员，或记录的角色、地址有误：{members}。新版本会使用这份列表。¶如果 leader 没有此问题，请从 leader 重建该成员的数据：",
     "finding.upgrade-v2-content.wal": "{about} 的 WAL 中有 v2 请求，会导致 etcd 3.6 崩溃。已没有 v2 键。¶请停止 v2 客户端，然后强制生成 raft 快照：",
+    "finding.upgrade-old-log": "{about} 的 WAL 中仍有 etcd 3.5 留下的 v2 请求，etcd {wanted} 遇到它们会崩溃。请改为升级到 {minimum} 或更高版本。¶如果必须使用 {wanted}，请先强制生成 raft 快照：",
     "finding.upgrade-v2-content.wal.keys": "{about} 中有 v2 的键或用户，etcd 3.6 会因此无法启动（共 {count} 个）：{keys}。请停止 v2 客户端，并把仍然需要的数据复制到 v3。¶以下命令会启用 v2 API，删除这些键及其下的所有内容，再禁用 v2 API 并强制生成 raft 快照；整个集群只需运行一次：",
     "finding.upgrade-v2-content.snapshot": "{about} 的 raft 快照中有后来已删除的 v2 键或用户，etcd 3.6 会因此无法启动。¶请停止 v2 客户端，然后强制生成新快照：",
     "finding.upgrade-v2-content.snapshot.keys": "{about} 中有 v2 的键或用户，etcd 3.6 会因此无法启动（共 {count} 个）：{keys}。请停止 v2 客户端，并把仍然需要的数据复制到 v3。¶以下命令会启用 v2 API，删除这些键及其下的所有内容，再禁用 v2 API 并强制生成 raft 快照；整个集群只需运行一次：",

@@ -11,14 +11,14 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.certs import pem
-from balsad.balsadm.operations.certs.defects import file_defects, require_replaceable, require_startable
+from balsad.balsadm.operations.certs.defects import file_defects, missing_usages, require_replaceable, require_startable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use, read_certificates
 from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, require_same_clock, signing_request
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -274,3 +274,16 @@ def test_a_common_name_that_another_member_does_not_allow_is_a_defect(allowed, i
     defects = file_defects(inventory, file, datetime.now(UTC))
 
     assert ("cert-name-not-allowed" in [defect.id for defect in defects]) == is_rejected
+
+
+def test_a_missing_usage_is_added_to_a_renewal_and_to_a_request(tmp_path: Path) -> None:
+    pki = Pki()
+    key = pki.new_key()
+    (old,) = pem.parse(pki.leaf("etcd", key, usages=[pem.USAGES[pem.SERVER_AUTH]]))
+    missing = list(missing_usages(pem.usages(old), [Role.PEER, Role.PEER_CLIENT]))
+
+    new = Issuer(pki.ca(), key_file(tmp_path / "ca-key.pem", pki.key)).issue(old, add_usages=missing)
+    request = signing_request(old, key_file(tmp_path / "key.pem", key), add_usages=missing)
+
+    assert pem.usages(new) == [pem.SERVER_AUTH, pem.CLIENT_AUTH]
+    assert list(request.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == list(pem.USAGES.values())

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import is_peer_url
@@ -16,7 +17,6 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.operations.membership import program

@@ -29,9 +29,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
 from balsad.balsadm.operations.engine.control_planes import find_control_planes
-from balsad.balsadm.operations.engine.partitions import refuse_partitioned
+from balsad.balsadm.operations.engine.links import refuse_broken_links, refuse_unverifiable
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.member_data.db_metadata import known_series
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
@@ -76,8 +75,9 @@ class LayoutPlanner:
         for host in hosts:
             report_data_dir(self.output, host)
         joining_hosts = [host for host in hosts if host.name in joining_names]
-        refuse_partitioned(joining_hosts)
-        require_mutual_trust(joining_hosts, joining_names, None if request.only else self.output.retry_with())
+        retry = None if request.only else self.output.retry_with()
+        refuse_broken_links(self.output.text, joining_hosts, joining_names, retry)
+        refuse_unverifiable(self.session.connection, joining_hosts)
         gone = self._left_behind(old_cluster, hosts)
         # A sole member may have started again without its data. Members without IDs come from settings.
         may_lack_members = not request.names_members and sum(bool(member.id) for member in old_cluster.members) <= 1

@@ -40,7 +40,6 @@ from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data
 from balsad.balsadm.operations.engine.member_exchange import add_member, find_at, promote_learner
-from balsad.balsadm.operations.engine.partitions import can_test_connections
 from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, StepState, facts_of
 from balsad.balsadm.operations.member_data.archives import write_empty_archive
@@ -195,7 +194,9 @@ class _StartWatch:
             if any(map(machine_of(first).can_connect, host.peer_urls)):
                 return
             time.sleep(TIMING.quiet_s)
-        if can_test_connections(first) and all(url.startswith("http") for url in host.peer_urls):
+        can_test = supervisor_of(first).is_data_reachable_while_running
+        can_test = can_test and any(map(machine_of(first).can_connect, first.peer_urls))
+        if can_test and all(url.startswith("http") for url in host.peer_urls):
             raise _PeerPortClosed("peer-port-dropped", member=host.name, other=first.name, url=host.peer_urls[0])
 
 

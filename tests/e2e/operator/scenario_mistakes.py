@@ -1,0 +1,122 @@
+"""Each mistake of `tests.kit.balsadm.mistakes` is made on the same three hosts, and bare `recover` must name it."""
+
+import re
+import shlex
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.e2e.operator.scenario_first_use import BALSADM
+from tests.kit import judges
+from tests.kit.balsadm.mistakes import ADDRESSES, MISTAKES, PKI
+from tests.kit.hosts.systemd_hosts import systemd_hosts
+from tests.kit.installations.machine import Machine
+from tests.kit.waiting import wait_until
+
+UNIT = """[Service]
+Type=notify
+User=etcd
+Restart=on-failure
+RestartSec=5
+TimeoutStartSec=0
+LogRateLimitIntervalSec=0
+EnvironmentFile=/etc/default/etcd
+ExecStart=/usr/local/bin/etcd
+"""
+OUTCOMES = "Failed with result|ready to serve|starting a new election|ID mismatch|rejected connection"
+ROWS_MAX = 24
+GUESSES = r"lost for good|must not be started|may still be starting"
+TLS = f"--cacert {PKI}/ca.pem --cert {PKI}/server.pem --key {PKI}/server.key"
+
+
+def prepare(host, key):
+    host.copy(judges.judge("3.5", "etcd"), "/usr/local/bin/etcd")
+    host.copy(judges.judge("3.5", "etcdctl"), "/usr/local/bin/etcdctl")
+    host.write("/etc/systemd/system/etcd.service", UNIT)
+    host.write("/etc/ssh/test_key", key.read_text())
+    host.write("/etc/ssh/test_key.pub", key.with_suffix(".pub").read_text())
+    server = "HostKey /etc/ssh/test_key\nAuthorizedKeysFile /etc/ssh/test_key.pub\nStrictModes no\n"
+    host.write("/etc/ssh/sshd_config", f"{server}KexAlgorithms curve25519-sha256\n")
+    client = "IdentityFile /etc/ssh/test_key\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\n"
+    host.write("/etc/ssh/ssh_config", client)
+    host.run("rm -f /root/.bashrc; id etcd || useradd --system --user-group etcd")
+    host.run("chmod 600 /etc/ssh/test_key; mkdir -p /run/sshd; usermod -p '*' root; /usr/sbin/sshd")
+    host.run("sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf; systemctl daemon-reload")
+
+
+def install(host, setup):
+    host.run("systemctl kill -s KILL etcd; systemctl stop etcd; systemctl reset-failed; iptables -w -F", check=False)
+    host.run("rm -rf /var/lib/etcd /var/lib/operator /etc/default/etcd; install -d -o etcd -m 700 /var/lib/etcd")
+    host.run("journalctl -q --rotate; rm -f /run/log/journal/*/*@*")
+    if setup is None:
+        return
+    lines = [f"{address} {name}\n" for name, address in setup.names.items()]
+    host.write("/etc/hosts", "".join(["127.0.0.1 localhost\n", *lines]))
+    for path, text in setup.files.items():
+        host.write(path, text)
+    variables = (f"ETCD_{name.upper().replace('-', '_')}={value}\n" for name, value in setup.settings.items())
+    host.write("/etc/default/etcd", "".join(variables))
+    if setup.is_port_closed:
+        host.run("iptables -w -A INPUT -p tcp --dport 2380 -j DROP")
+
+
+def start(hosts):
+    for host in hosts:
+        host.run("systemctl start --no-block etcd")
+
+
+def etcdctl(host, words):
+    command = f"/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 {TLS} {words}"
+    wait_until(lambda: host.finish(command).returncode == 0, f"etcdctl {words} succeeds")
+
+
+def make(mistake, hosts):
+    site = mistake.site()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: install(hosts[name], site.get(name)), hosts))
+    start([hosts[name] for name in site][: mistake.founders])
+    culprit = hosts[mistake.culprit]
+    if mistake.founders < 3:
+        etcdctl(hosts["m1"], "put app/key value")
+        if url := site[mistake.culprit].added_url:
+            etcdctl(hosts["m1"], f"member add {mistake.culprit} --peer-urls {url}")
+        start([culprit])
+    elif not mistake.hosts:
+        etcdctl(hosts["m1"], "get app/key")
+    culprit.wait(f"journalctl -u etcd -o cat | grep -qE '{OUTCOMES}'")
+
+
+def first_screen(host):
+    environment = "HOME=/var/lib/operator BALSAD_STATE_DIR=/var/lib/operator/state BALSAD_LANG=en"
+    done = host.finish(f"{environment} {shlex.join([*BALSADM, 'recover'])} 2>&1 < /dev/null", 300)
+    print(f"{host.name}$ balsadm recover  # exit code {done.returncode}\n{done.stdout}", flush=True)
+    return done.stdout
+
+
+def names_cause(screen, mistake):
+    rows = sum(max(1, -(-len(line) // 80)) for line in screen.splitlines())
+    blames_firewall = "firewall" in screen and mistake.cause != "peer-port"
+    is_right = re.search(mistake.words, screen) and not re.search(GUESSES, screen) and not blames_firewall
+    return bool(is_right) and rows <= ROWS_MAX
+
+
+def main():
+    directory, missed = Path(sys.argv[2]), []
+    with systemd_hosts(directory, kind=Machine) as machines:
+        hosts = dict(zip(ADDRESSES, machines, strict=True))
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"], check=True)
+        for host in machines:
+            prepare(host, directory / "key")
+        for name in sys.argv[1].split("+"):
+            print(f"--- {name}", flush=True)
+            mistake = MISTAKES[name]
+            make(mistake, hosts)
+            # A server that was never added leaves no trace on the other hosts.
+            places = [mistake.culprit] if mistake.cause == "not-added" or mistake.hosts else ["m1", mistake.culprit]
+            missed += [f"{name} on {at}" for at in places if not names_cause(first_screen(hosts[at]), mistake)]
+    assert not missed, missed
+
+
+if __name__ == "__main__":
+    main()
