@@ -63,7 +63,8 @@ class QuotaCheck:
                 raise self._refusal(status, quota, needed=growth + reserve, total=total)
         if members:
             return []
-        return [Finding(id="quota-unchecked", remedy="", facts={"needed": humanize_bytes(growth)}, is_risk=True)]
+        is_risk = growth > TXN_BYTES  # otherwise it is no more than one request of any client
+        return [Finding(id="quota-unchecked", remedy="", facts={"needed": humanize_bytes(growth)}, is_risk=is_risk)]
 
     async def _read_members(self) -> list[tuple[StatusResponse, int]]:
         """The status and the quota of each member that reports both."""

@@ -289,6 +289,18 @@ def test_an_object_needs_only_an_owner_that_kubernetes_can_look_up(site, monkeyp
         assert ("ownerReferences" in str(site.values()[key])) == (key != SECRET)
 
 
+@pytest.mark.parametrize(("count", "code"), [(1, 0), (4, 3)])
+def test_yes_alone_does_not_write_much_if_no_member_reports_its_quota(site, monkeypatch, count, code):
+    monkeypatch.setattr("balsad.balsadm.cli.keys.writing.read_quota_bytes", lambda *_: None)
+    revisions = [site.member.put(f"/large/{number}", b"v" * 400_000) for number in range(count)]
+    site.member.call(lambda client: client.kv.delete("/large/", prefix=True))
+
+    output = site.run(f"rollback /large/ --prefix --to {revisions[-1]}")
+
+    assert (output["code"], "/large/0" in site.values()) == (code, not code)
+    assert "quota-unchecked" in [finding["id"] for finding in output["findings"]]
+
+
 def test_the_undo_of_a_definition_prints_the_commands_for_what_its_resources_owned(site):
     site.lose([(DEFINITION, definition()), *APPLICATION.items()])
 
