@@ -19,7 +19,6 @@ import gzip
 import json
 from dataclasses import dataclass
 from functools import cache
-from importlib.resources import files
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,4 +47,6 @@ class Table:
 
 @cache
 def table() -> Table:
+    from importlib.resources import files
+
     return Table(gzip.decompress(files("balsad.balsadm.k8s").joinpath("fields.json.gz").read_bytes()))

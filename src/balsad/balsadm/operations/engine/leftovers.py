@@ -19,8 +19,6 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.files import persist
 from balsad.balsadm.base.journal import END, FILE, STAMP, Journal, time_of
-from balsad.balsadm.hosts.directories import remove_tree, sizes_beside
-from balsad.balsadm.hosts.transport.machine import machine_of
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.model.host import MemberHost
@@ -49,6 +47,9 @@ class Leftover:
     def remove(self) -> None:
         """Raises Problem, OSError."""
         if self.host is not None:
+            from balsad.balsadm.hosts.directories import remove_tree
+            from balsad.balsadm.hosts.transport.machine import machine_of
+
             remove_tree(machine_of(self.host), self.path)
             return
         import shutil
@@ -68,6 +69,9 @@ def journaled_stamps(repairs: str) -> set[str]:
 
 def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]:
     """`journaled` are the stamps of the operations that this machine knows. Raises Problem."""
+    from balsad.balsadm.hosts.directories import sizes_beside  # `status` needs only this machine's files
+    from balsad.balsadm.hosts.transport.machine import machine_of
+
     member = f"{host.data_dir}/member"
     paths = [
         f"{host.repair_dir}/member",

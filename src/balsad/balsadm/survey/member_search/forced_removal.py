@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from http.client import HTTPException
 from itertools import pairwise
 from typing import Final
 
@@ -43,6 +42,8 @@ def removed_by_force(
     survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
     if survivor is None:
         return []
+    from http.client import HTTPException
+
     connection = session.connection
     try:
         metrics, _ = fetch_metrics(connection.metrics_url(survivor.name, survivor.endpoint), page_tls(connection))
