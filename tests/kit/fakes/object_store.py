@@ -28,6 +28,10 @@ class Habits:
     """Puts with `If-None-Match`: "kept", "ignored" or "refused"."""
     conflicts: int = 0
     """How many puts of a manifest are answered with 409: try again."""
+    resets: list[str] = field(default_factory=list)
+    """For each of the next puts, whether its connection is closed "before" or "after" the object is stored."""
+    exceeds_quota: bool = False
+    """Puts fail with 403, as in Ceph."""
     may_delete: bool = True
     is_full: bool = False
     wants_checksum: bool = False
@@ -101,6 +105,15 @@ class _Handler(BaseHTTPRequestHandler):
         name, store = self._name(), self.store
         checked = self.headers.get("Content-MD5") or self.headers.get("x-amz-checksum-sha256")
         if self._is_at_wrong_address():
+            return
+        reset = store.resets.pop(0) if store.resets else ""
+        if reset:
+            if reset == "after":
+                store.objects.setdefault(name, data)
+            self.close_connection = True
+            return
+        if store.exceeds_quota:
+            self._refuse(403, "QuotaExceeded", "")
             return
         if store.is_full:
             self._refuse(507, "XMinioStorageFull", "Storage backend has reached its minimum free drive threshold.")

@@ -18,12 +18,22 @@ with warnings.catch_warnings():
 
 
 @contextmanager
-def sftp_server(scratch: Path, *, has_links: bool = True, calls_max: int = 0) -> Iterator[tuple[str, dict[str, Any]]]:
-    """A target below `scratch/backups`. After `calls_max` files were opened the connection is cut, once."""
+def sftp_server(
+    scratch: Path,
+    *,
+    has_links: bool = True,
+    calls_max: int = 0,
+    cuts_after_link: int = 0,
+    free_blocks: int | None = None,
+) -> Iterator[tuple[str, dict[str, Any]]]:
+    """A target below `scratch/backups`. After `calls_max` files were opened the connection is cut, once.
+
+    It is also cut after each of the first `cuts_after_link` links. With `free_blocks`, writes fail as in OpenSSH.
+    """
     host, user = (asyncssh.generate_private_key("ssh-ed25519") for _ in range(2))
     user.write_private_key(scratch / "user")
     (scratch / "authorized").write_bytes(user.export_public_key())
-    left = [calls_max]
+    left, cuts = [calls_max], [cuts_after_link]
 
     class Server(asyncssh.SFTPServer):
         def __init__(self, channel: Any) -> None:
@@ -34,6 +44,17 @@ def sftp_server(scratch: Path, *, has_links: bool = True, calls_max: int = 0) ->
             if not has_links:
                 raise asyncssh.SFTPOpUnsupported("no hard links")
             super().link(oldpath, newpath)
+            if cuts[0]:
+                cuts[0] -= 1
+                self._connection.abort()
+
+        def write(self, file_obj: object, offset: int, data: bytes) -> int:
+            if free_blocks is not None:
+                raise asyncssh.SFTPFailure("Failure")
+            return super().write(file_obj, offset, data)
+
+        def statvfs(self, path: bytes) -> Any:
+            return asyncssh.SFTPVFSAttrs(bsize=4096, frsize=4096, blocks=1 << 20, bavail=free_blocks)
 
         def open(self, path: bytes, pflags: int, attrs: Any) -> object:
             if left[0]:

@@ -202,3 +202,11 @@ def test_an_unknown_store_setting_is_refused(name: str) -> None:
     with pytest.raises(Problem) as caught:
         open_target("s3://x", {"access-key-id": "a", "secret-access-key": "b", name: "odd"}, {})
     assert (caught.value.id, caught.value.code, caught.value.facts["name"]) == ("setting-choice", USAGE, name)
+
+
+def test_a_delete_leaves_the_same_name_outside_the_targets_prefix() -> None:
+    habits = Habits(objects={"file": b"of another target", "etcd/prod/file": b"own"})
+    with object_store(habits) as (url, settings):
+        open_target(url, settings, {}).delete(["file"])
+
+    assert habits.objects == {"file": b"of another target"}

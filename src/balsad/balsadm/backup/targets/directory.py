@@ -12,10 +12,12 @@ import shutil
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed, normalize_url
+from balsad.balsadm.backup.targets.retries import Retries, is_network_error
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.files import make_private_directory, private_opener, sync_directory
 from balsad.balsadm.base.problem import Problem, os_errors_as
@@ -44,9 +46,13 @@ class DirectoryTarget(MountedTarget):
         super().__init__(self.path)
         self._needs_probe = not patient
         self._creating = threading.Lock()
+        self._retries = Retries(is_network_error, patient=patient)
         self.is_exclusive = True
 
     def put_new(self, name: str, data: bytes) -> bool:
+        return self._retries.put_new(name, data, partial(self._create, name, data), self.get)
+
+    def _create(self, name: str, data: bytes) -> bool:
         path = os.path.join(self.path, name)
         directory = os.path.dirname(path)
         temporary = os.path.join(directory, TEMPORARY_PREFIX + os.urandom(8).hex())
@@ -83,6 +89,9 @@ class DirectoryTarget(MountedTarget):
                 sync_directory(parent)
 
     def get(self, name: str) -> bytes | None:
+        return self._retries.call(partial(self._read, name))
+
+    def _read(self, name: str) -> bytes | None:
         with self._problems(), contextlib.suppress(FileNotFoundError):
             return Path(self.path, name).read_bytes()
         return None

@@ -14,10 +14,13 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from http.client import HTTPException
+from itertools import chain
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target
+from balsad.balsadm.backup.targets.retries import Retries
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.base.text_files import read_text
 from balsad.balsadm.config.target_kinds import AWS_PROFILES, INSTANCE, kind_of
@@ -29,8 +32,6 @@ _QUICK_RETRY: Final = {"max_retries": 1, "retry_timeout": timedelta(seconds=1)}
 """For a request that fails at once, as on a reused connection: MinIO resets one after it has rejected a write."""
 _DELETED_AT_ONCE: Final = 500
 VIRTUAL: Final = "virtual"
-_NEWER_OPTIONS: Final = ("aws_endpoint_url_s3", "disable_bulk_delete")
-"""Older releases of the package do not know them, nor the variable that the first one is for."""
 _CONFLICTS_MAX: Final = 6
 _CONFLICT_S: Final = 0.2
 
@@ -60,23 +61,19 @@ def open_objects(
         options |= _virtual_host(options, bucket)
     extra_package("obstore", "objects", url)
     from obstore import store
-    from obstore.exceptions import BaseError, UnknownConfigurationKeyError
+    from obstore.exceptions import BaseError
 
     kind: Any = {"s3": store.S3Store, "gs": store.GCSStore, "az": store.AzureStore}[scheme]
     endpoint = str(options.get("endpoint") or options.get("base_url") or "")
     connect, whole = ("10s", "300s") if patient else ("2s", "4s")
     client = {"connect_timeout": connect, "timeout": whole, "allow_http": endpoint.startswith("http:")}
 
-    def make(**more: Any) -> Any:
+    def make(*, retries: bool = True, **more: Any) -> Any:
         all_options = {**options, **more}
         place: dict[str, Any] = {"prefix": prefix.strip("/") or None, "client_options": client}
-        place["retry_config"] = _RETRY if patient else _QUICK_RETRY
+        place["retry_config"] = (_RETRY if patient else _QUICK_RETRY) if retries else {"max_retries": 0}
         try:
-            try:
-                return kind(bucket, **place, **all_options)
-            except UnknownConfigurationKeyError:
-                known = {name: value for name, value in all_options.items() if name not in _NEWER_OPTIONS}
-                return kind(bucket, **place, **known)
+            return kind(bucket, **place, **all_options)
         except BaseError as error:
             # obstore has only parsed the settings; it has sent no request yet.
             if "No CA certificates" in str(error):
@@ -84,7 +81,8 @@ def open_objects(
             source = _source(scheme, settings, environ)
             raise Problem("bad-credentials", code=USAGE, url=url, source=source, reason=_summary(error)) from error
 
-    return ObjectTarget(url, make, _s3_listing(options, bucket, prefix) if "credential_provider" in options else None)
+    list_directly = _s3_listing(options, bucket, prefix) if "credential_provider" in options else None
+    return ObjectTarget(url, make, list_directly, patient=patient)
 
 
 def _s3_listing(options: Mapping[str, Any], bucket: str, prefix: str) -> Callable[[str], list[Item]]:
@@ -218,7 +216,12 @@ class ObjectTarget:
     """See `Target`."""
 
     def __init__(
-        self, url: str, make: Callable[..., Any], list_directly: Callable[[str], list[Item]] | None = None
+        self,
+        url: str,
+        make: Callable[..., Any],
+        list_directly: Callable[[str], list[Item]] | None = None,
+        *,
+        patient: bool = True,
     ) -> None:
         """`make` creates obstore's store with additional options. `list_directly` lists where obstore cannot."""
         import obstore
@@ -228,27 +231,37 @@ class ObjectTarget:
         self._make = make
         self._options: dict[str, Any] = {}
         self._store = make()
+        self._write_store: Any = None
+        """It repeats no request, because `Retries` must know whether a write was sent twice."""
         self._package: Any = obstore
         self._errors: Any = exceptions
         self._list_directly = list_directly
+        self._retries = Retries(_is_network_fault, patient=patient)
         self.is_exclusive = True
         self.is_versioned = False
 
     def _call(self, request: Callable[[Any, Any], T]) -> T:
         """Call obstore. Raises Problem, and FileNotFoundError where there is no object."""
-        try:
-            return request(self._package, self._store)
-        except FileNotFoundError:
-            raise
-        except self._errors.BaseError as error:
-            raise self._problem(error) from error
+
+        def attempt() -> T:
+            try:
+                return request(self._package, self._store)
+            except FileNotFoundError:
+                raise
+            except self._errors.BaseError as error:
+                raise self._problem(error) from error
+
+        return self._retries.call(attempt)
 
     def put_new(self, name: str, data: bytes) -> bool:
+        return self._retries.put_new(name, data, partial(self._create, name, data), self.get)
+
+    def _create(self, name: str, data: bytes) -> bool:
         for attempt in range(_CONFLICTS_MAX):
             if not self.is_exclusive and self._exists(name):
                 return False
             mode = "create" if self.is_exclusive else "overwrite"
-            store = self._store
+            store = self._write_store = self._write_store or self._make(retries=False, **self._options)
             try:
                 result = self._package.put(store, name, data, mode=mode, use_multipart=False)
                 # Google reports a generation for every object, so its setting cannot be seen here.
@@ -261,7 +274,7 @@ class ObjectTarget:
                 time.sleep(_CONFLICT_S * attempt)
             except (self._errors.BaseError, FileNotFoundError) as error:
                 # Another thread may have found out meanwhile.
-                if store is self._store and not self._adapts(error):
+                if store is self._write_store and not self._adapts(error):
                     raise self._problem(error) from error
         raise Problem("target", url=self.url, reason=f"409 Conflict: {name}")
 
@@ -274,7 +287,7 @@ class ObjectTarget:
             self.is_exclusive = False
         else:
             return False
-        self._store = self._make(**self._options)
+        self._write_store = None
         return True
 
     def _exists(self, name: str) -> bool:
@@ -303,10 +316,13 @@ class ObjectTarget:
         """See `list_pages`. obstore lists whole directories, so a part of one is found by its position."""
         directory, _, rest = prefix.rpartition("/")
         offset = max(after, prefix[:-1] if rest else "").rstrip("/")
+
+        def begin(package: Any, store: Any) -> Iterator[Any]:
+            listing = iter(package.list(store, directory or None, offset=offset or None, chunk_size=PAGE_ITEMS))
+            return chain([next(listing, [])], listing)
+
         try:
-            for entries in self._package.list(
-                self._store, directory or None, offset=offset or None, chunk_size=PAGE_ITEMS
-            ):
+            for entries in self._call(begin):
                 names = [entry["path"] for entry in entries]
                 page = [
                     Item(name, entry["size"], entry["e_tag"] or "", entry["last_modified"].timestamp())
@@ -320,10 +336,14 @@ class ObjectTarget:
                 after = max([after, *names[-1:]])
                 if after[: len(prefix)] > prefix:
                     return
-        except self._errors.InvalidPathError as error:
-            yield [item for item in self._list_despite_odd_name(prefix, error) if item.name > after]
-        except (self._errors.BaseError, FileNotFoundError) as error:
-            raise self._problem(error) from error
+        except (Problem, self._errors.BaseError, FileNotFoundError) as error:
+            cause = error.__cause__ if isinstance(error, Problem) else error
+            if isinstance(cause, self._errors.InvalidPathError):
+                yield [item for item in self._list_despite_odd_name(prefix, cause) if item.name > after]
+            elif isinstance(error, Problem):
+                raise
+            else:
+                raise self._problem(error) from error
 
     def _list_despite_odd_name(self, prefix: str, error: Exception) -> Items:
         problem = Problem("target-odd-name", url=self.url, reason=_summary(error))
@@ -336,7 +356,7 @@ class ObjectTarget:
 
     def delete(self, names: Sequence[str]) -> None:
         for at in range(0, len(names), _DELETED_AT_ONCE):
-            self._delete_batch([*names[at : at + _DELETED_AT_ONCE]])
+            self._retries.call(partial(self._delete_batch, [*names[at : at + _DELETED_AT_ONCE]]))
 
     def _delete_batch(self, names: Sequence[str]) -> None:
         try:
@@ -364,20 +384,29 @@ class ObjectTarget:
             return Problem("target-addressing", code=USAGE, url=self.url, reason=message)
         if "InvalidObjectState" in text or "BlobArchived" in text:
             return Problem("target-archived", url=self.url)
+        if (status and status[1] == "507") or _IS_FULL.search(text):  # Ceph and B2 respond with 403
+            return Problem("target-full", url=self.url, reason=message)
         if (status and status[1] in ("401", "403")) or "AccessDenied" in text:
             return Problem("target-not-permitted", code=USAGE, url=self.url, reason=message)
         if (status and status[1] == "404") or "NoSuchBucket" in text:
             return Problem("no-bucket", url=self.url, reason=message)
-        if (status and status[1] == "507") or "QuotaExceeded" in text:
-            return Problem("target-full", url=self.url, reason=message)
         return Problem("target", url=self.url, reason=message)
 
 
 _WANTS_CHECKSUM: Final = re.compile(r"400 Bad Request.*(checksum|Content-MD5)", re.DOTALL | re.IGNORECASE)
+_IS_FULL: Final = re.compile(r"QuotaExceeded|storage cap exceeded", re.IGNORECASE)
+_PASSING_STATUSES: Final = ("408", "429", "500", "502", "503", "504")
 _WANTS_VIRTUAL_HOST: Final = re.compile(r"DomainForbidden|virtual.hosted", re.IGNORECASE)
 _STATUS: Final = re.compile(r"status code: (\d+)([ \w-]*)")
 _ASKED: Final = re.compile(r"Error performing [A-Z]+ (\w+://[^/\s]+).*? - (?:HTTP error: )?", re.DOTALL)
 _MESSAGE: Final = re.compile(r"""<Message>([^<\n]+)|"message": ?"([^"]+)""")
+
+
+def _is_network_fault(error: BaseException | None) -> bool:
+    from obstore.exceptions import GenericError
+
+    status = _STATUS.search(str(error))
+    return isinstance(error, GenericError) and (status is None or status[1] in _PASSING_STATUSES)
 
 
 def _summary(error: Exception) -> str:

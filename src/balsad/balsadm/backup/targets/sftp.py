@@ -2,7 +2,7 @@
 
 Keys, known hosts and the like are those of the user's own ssh, unless `ssh-key` and `known-hosts` name others. As in a
 directory, a file is written under a temporary name and linked to its name, or renamed where the server has no hard
-links. A lost connection is reopened once per call.
+links. A lost connection is reopened.
 """
 
 from __future__ import annotations
@@ -11,16 +11,18 @@ import asyncio
 import getpass
 import os
 import posixpath
+import sys
 import threading
 import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed
+from balsad.balsadm.backup.targets.retries import Retries, is_network_error
 from balsad.balsadm.base.files import PRIVATE_DIRECTORY, PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.cluster.probing import why_unreachable
@@ -55,6 +57,7 @@ class SftpTarget(MountedTarget):
         parts = urlsplit(url)
         super().__init__(url)
         self._call_s_max = None if patient else _IMPATIENT_CALL_S
+        self._retries = Retries(_is_network_fault, patient=patient)
         self.is_exclusive = True
         self._host = parts.hostname or ""
         self._directory = unquote(parts.path)
@@ -115,33 +118,36 @@ class SftpTarget(MountedTarget):
         return asyncio.run_coroutine_threadsafe(asyncio.wait_for(call, self._call_s_max), self._loop).result()
 
     def _run(self, work: Callable[[Any], Coroutine[Any, Any, T]]) -> T:
-        """Run `work` with a connection. Raises Problem."""
-        ssh = self._ssh
-        lost = (ssh.ConnectionLost, ssh.SFTPConnectionLost, ssh.SFTPNoConnection, ConnectionError)
+        """Run `work`, which may be repeated, with a connection. Raises Problem."""
+        return self._retries.call(partial(self._attempt, work))
+
+    def _attempt(self, work: Callable[[Any], Coroutine[Any, Any, T]]) -> T:
+        client = None
         try:
             client = self._client()
-            try:
-                return self._wait(work(client))
-            except lost:
+            return self._wait(work(client))
+        except (self._ssh.Error, OSError, ValueError) as error:
+            if client is not None and _is_network_fault(error):
                 with self._connecting:
                     if self._connected is client:
                         self._connected = None
-                return self._wait(work(self._client()))
-        except (ssh.Error, OSError, ValueError) as error:
             raise self._problem(error) from error
 
     # ---- the calls of `Target`
 
     def put_new(self, name: str, data: bytes) -> bool:
-        return self._run(lambda client: self._put_new(client, self._at(name), data))
+        async def create(client: Any) -> bool:
+            return await self._put_new(client, self._at(name), data)
+
+        return self._retries.put_new(name, data, partial(self._attempt, create), self.get)
 
     async def _put_new(self, client: Any, path: str, data: bytes) -> bool:
         ssh = self._ssh
         directory = posixpath.dirname(path)
         temporary = f"{directory}/{TEMPORARY_PREFIX}{os.urandom(8).hex()}"
-        if not await client.exists(directory):
-            await self._make_directories(client, posixpath.relpath(directory, self._directory).split("/"))
         try:
+            if not await client.exists(directory):
+                await self._make_directories(client, posixpath.relpath(directory, self._directory).split("/"))
             async with client.open(temporary, "wb", ssh.SFTPAttrs(permissions=PRIVATE_FILE)) as file:
                 for at in range(0, len(data), _BLOCK_BYTES):
                     await file.write(data[at : at + _BLOCK_BYTES])
@@ -156,9 +162,21 @@ class SftpTarget(MountedTarget):
                 self.is_exclusive = False
                 await client.rename(temporary, path)
             return True
+        except ssh.SFTPFailure as error:
+            if await self._is_full(client):  # before the temporary file frees its space
+                raise ssh.SFTPNoSpaceOnFilesystem("no space left on device") from error
+            raise
         finally:
             with suppress(ssh.SFTPError):  # Without the right to delete, a second hard link remains.
                 await client.remove(temporary)
+
+    async def _is_full(self, client: Any) -> bool:
+        """OpenSSH speaks version 3 of the protocol, which reports a full disk only as "Failure"."""
+        try:
+            usage = await client.statvfs(self._directory)
+        except (self._ssh.SFTPOpUnsupported, self._ssh.SFTPFailure):
+            return False
+        return bool(usage.bavail * usage.frsize < _BLOCK_BYTES or (usage.files and not usage.favail))
 
     async def _make_directories(self, client: Any, names: Sequence[str]) -> None:
         """Only below the target's own directory, which has to be there. Another thread may make the same ones."""
@@ -255,3 +273,9 @@ class SftpTarget(MountedTarget):
         if isinstance(error, OSError) and error.filename:  # `ssh-key` or `known-hosts`, on this machine
             message = f"{error.filename}: {message}"
         return Problem("target", url=self.url, reason=message)
+
+
+def _is_network_fault(error: BaseException | None) -> bool:
+    ssh = sys.modules.get("asyncssh")  # Without the package, no request was sent.
+    is_lost = ssh and isinstance(error, ssh.ConnectionLost | ssh.SFTPConnectionLost | ssh.SFTPNoConnection)
+    return bool(is_lost) or is_network_error(error)
