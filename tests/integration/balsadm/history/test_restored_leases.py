@@ -105,7 +105,7 @@ def test_a_lock_that_changes_hands_during_the_transfer_stops_the_restore_and_its
 
 
 def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkeypatch):
-    snapshot, confirm, scope = tmp_path / "snapshot.db", Context.confirm, "/service/pg/"
+    snapshot, confirm, send, scope = tmp_path / "snapshot.db", Context.confirm, staging.ensure_staged, "/service/pg/"
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
 
         def lead(name, config):
@@ -136,6 +136,11 @@ def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkey
         assert (values, ttl_s) == ({"leader": b"db2", "sync": b"db2", "status": b"db2", "config": old_config}, 600)
         assert kvs["members/db2"].lease == kvs["leader"].lease and "members/db1" not in kvs
 
-        cluster[0].kill()
+        with monkeypatch.context() as patch:
+            patch.setattr(staging, "ensure_staged", lambda *given: (send(*given), cluster[0].kill()))
+            refused = balsadm("restore", snapshot, "--yes", "-w", "json").json
+        assert (refused["code"], refused["findings"][-1]["id"]) == (3, "holders-unread")
+        assert balsadm("recover", "abandon", "--yes").code == 0
+
         shutil.rmtree(cluster[0].data_dir / "member")
         assert restored()[:2] == ({"leader": b"", "status": b"db1", "config": old_config}, 200)

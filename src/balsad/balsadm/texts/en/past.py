@@ -34,6 +34,7 @@ TEXTS: Final[dict[str, str]] = {
     "leases.not-compared": "The holders of locks could not be read again. If one has changed hands since the plan, it goes back to its earlier holder.",
     "problem.lock-changed-hands": "Keys with leases have got other holders since the plan was made: {keys}. Nothing was changed. Run the command again.",
     "problem.holders-outdated": "Keys with leases have changed hands since the plan was made, and would go back to their earlier holders: {keys}. Abandon this restore, and run it again.",
+    "problem.holders-unread": "The cluster can no longer be read, so Patroni may have another leader than the plan keeps. Abandon this restore, and run it again.",
     "flag.restore-leases": "Also take keys with leases from their present holders, and give them back to earlier ones; a lock can then have two",
     "flag.rollback.until": "Undo only the changes up to this point, and leave every key that was written since",
     "flag.deleted-only": "Only bring back deleted keys; replace and delete nothing",

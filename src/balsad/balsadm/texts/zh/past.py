@@ -34,6 +34,7 @@ TEXTS: Final[dict[str, str]] = {
     "leases.not-compared": "无法再次读取锁的持有者。如果某把锁在生成计划之后换了持有者，它会交还给先前的持有者。",
     "problem.lock-changed-hands": "生成计划之后，部分带租约的键已换了持有者：{keys}。未做任何更改。请重新运行该命令。",
     "problem.holders-outdated": "生成计划之后，部分带租约的键已换了持有者，继续恢复会把它们交还给先前的持有者：{keys}。请放弃这次恢复，然后重新运行。",
+    "problem.holders-unread": "集群已无法读取，Patroni 的 leader 可能已不是计划所保留的那个。请放弃这次恢复，然后重新运行。",
     "flag.restore-leases": "同时从当前持有者处收回带租约的键，并交还给先前的持有者；一把锁可能因此有两个持有者",
     "flag.rollback.until": "只撤销到该时间点为止的更改，此后写入过的键保持不变",
     "flag.deleted-only": "只恢复被删除的键，不替换也不删除任何键",

@@ -121,15 +121,20 @@ class KeptHolders:
         return changes
 
 
-def require_kept_holders(cluster: ClusterClient, journal: Journal, new_cluster_id: str, *, is_stopped: bool) -> None:
+def require_kept_holders(
+    cluster: ClusterClient, journal: Journal, new_cluster_id: str, *, is_stopped: bool, may_be_stopped: bool
+) -> None:
     """Just before the members stop, and at each resume. Raises OutdatedError if a lock has changed hands.
 
     `is_stopped`: the operation has stopped the members, and so has made this check while they last served.
+    `may_be_stopped`: an earlier run has begun to stop them, after this check.
     """
     output, kept = cluster.output, KeptHolders.load(journal)
     assert output is not None, "the runner has set it"
     changes = None if kept is None else kept.compare(cluster, new_cluster_id)
     if changes is None:
+        if kept is not None and kept.unchanged and not may_be_stopped:
+            raise OutdatedError("holders-unread")
         if not is_stopped and (kept is None or any(key.is_held for key in kept.keys)):
             output.note_once("leases.not-compared")
     elif changes.locks:

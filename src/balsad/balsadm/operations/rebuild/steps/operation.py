@@ -82,6 +82,7 @@ class NewCluster(Operation[ClusterPlan]):
         self._voter_watch = VoterWatch(self)
         self._was_placed = RebuildStep.PLACE in journal.done
         """Whether an earlier run has started the new cluster."""
+        self._was_stopping = RebuildStep.STOP in journal.begun
 
     @property
     def _source(self) -> Source[Any]:
@@ -199,7 +200,13 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _require_kept_holders(self) -> None:
         is_stopped = RebuildStep.STOP in self.journal.done
-        require_kept_holders(self.cluster, self.journal, self.plan.written_cluster_id, is_stopped=is_stopped)
+        require_kept_holders(
+            self.cluster,
+            self.journal,
+            self.plan.written_cluster_id,
+            is_stopped=is_stopped,
+            may_be_stopped=is_stopped or self._was_stopping,
+        )
 
     def _stop(self) -> None:
         self._require_kept_holders()
