@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 from contextlib import nullcontext
 from pathlib import Path
 from random import Random
@@ -141,3 +142,16 @@ def test_a_damaged_transfer_is_not_staged(damage: str, problem: str, hosts, db: 
 
     for host in hosts:
         require_nothing_staged(host, db)
+
+
+def test_renames_beside_the_placed_db_are_synchronous_where_the_file_system_allows_it(hosts, db, tmp_path) -> None:
+    def attributes(path: Path) -> str:
+        return subprocess.run(["sh", "-c", 'lsattr -d "$0"', path], capture_output=True, text=True).stdout[:22]
+
+    (probe := tmp_path / "probe").mkdir()
+    subprocess.run(["sh", "-c", 'chattr +D "$0"', probe], capture_output=True)
+    staging.ensure_staged(hosts, STAMP, db, staging.identify(db))
+
+    place(hosts[0], db)
+
+    assert ("D" in attributes(Path(hosts[0].data_dir, "member/snap"))) == ("D" in attributes(probe))
