@@ -12,6 +12,7 @@ The service
 
 Alerts: check -> tracker -> queue -> channel
     checks.py       runs `doctor` and turns its root causes into alerts
+    outage_probe.py starts a check early if the cluster refuses writes
     space.py        the largest and fastest-growing prefixes, for space alerts
     alerts.py       which alerts and resolutions are due; plain values
     notifier.py     joins the tracker, the other guards and the queue

@@ -74,6 +74,8 @@ class CheckResult:
     """Members that did not respond."""
     is_blind: bool = False
     """Whether the check failed as a whole, as in an outage, so that it cannot resolve any alert."""
+    confirmed: frozenset[str] = frozenset()
+    """IDs of findings that need no second check, because probes have seen them persist."""
 
     def may_hide(self, alert: Alert) -> bool:
         """Whether the alert may still apply although this check did not find it."""
@@ -127,7 +129,7 @@ class AlertTracker:
     @property
     def has_unconfirmed(self) -> bool:
         """Whether the last check found something new, so that the next one should follow soon."""
-        return any(alert.since == self._checked_at for alert in self._alerts.values())
+        return any(alert.since == self._checked_at and not alert.told for alert in self._alerts.values())
 
     def record_check(self, result: CheckResult, *, is_second: bool = False) -> list[Notification]:
         """Record a check and return the notifications that are due. `is_second`: raise no warnings, only errors."""
@@ -137,8 +139,9 @@ class AlertTracker:
         for key, alert in current.items():
             before = self._alerts.get(key)
             if before is None:
-                self._alerts[key] = replace(alert, since=result.now, seen=result.now, owner=self._owner)
-                continue
+                before = self._alerts[key] = replace(alert, since=result.now, seen=result.now, owner=self._owner)
+                if alert.id not in result.confirmed:
+                    continue
             alert = replace(alert, since=before.since, seen=result.now, owner=before.owner)
             alert = replace(alert, told=before.told, sent_as_error=before.sent_as_error)
             self._alerts[key] = alert

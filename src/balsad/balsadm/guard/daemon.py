@@ -36,6 +36,7 @@ from balsad.balsadm.guard.channels import Channel
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import Log, problem_text
 from balsad.balsadm.guard.notifier import Notifier
+from balsad.balsadm.guard.outage_probe import OutageProbe
 from balsad.balsadm.guard.recorder import record_samples
 from balsad.balsadm.guard.reload import Configuration, ConfigWatcher
 from balsad.balsadm.guard.settings import GuardSettings, load_settings
@@ -47,6 +48,8 @@ from balsad.balsadm.invocation.context import Context
 _RELOAD_S: Final = 1.0
 _FLUSH_S: Final = 25.0
 """How long the archivers may take to store their last changes. systemd kills the service after 30 s."""
+_PROBED: Final = checks.OUTAGES | {"alarm-space"}
+"""The findings that `OutageProbe` can confirm."""
 _NO_BACKUPS: Final = checks.OUTAGES | {"backup-target-full", "backup-target-unreachable", "cluster-mismatch"}
 _EXPLAINED_BY: Final[Mapping[str, frozenset[str]]] = {
     STALLED: _NO_BACKUPS,
@@ -87,6 +90,7 @@ class Guard:
         second.selects_copy = True  # It is idle until the policy has a second target.
         self._copies = Backups(second, timings, stored.copy_drilled)
         self._actions = Actions(context, settings.policy, guard, self._notifier.announce, timings)
+        self._probe = OutageProbe(context, timings)
         self._stop = threading.Event()
 
     def stop(self) -> None:
@@ -120,18 +124,24 @@ class Guard:
             self._backups.join(_FLUSH_S)
             self._copies.join(max(0.0, deadline - time.monotonic()))
             self._config.close()
+            self._probe.close()
             os.close(self._lock)
 
     def _wait(self) -> None:
-        """Wait for the next check. A lost member is observed more often, because it may come and go."""
-        short_s = self._timings.recheck_s
-        deadline = time.monotonic() + (
-            short_s if self._notifier.tracker.has_unconfirmed else self._timings.check_interval_s
-        )
-        while not self._stop.is_set() and (left_s := deadline - time.monotonic()) > 0:
-            self._stop.wait(min(left_s, short_s))
-            if self._actions.is_watching_member and left_s > short_s and not self._stop.is_set():
-                self._actions.check()
+        """Wait for the next check, or for an outage. A lost member is observed more often: it may come and go."""
+        short_s, now = self._timings.recheck_s, time.monotonic()
+        deadline = now + (short_s if self._notifier.tracker.has_unconfirmed else self._timings.check_interval_s)
+        observe_at = now + short_s
+        while True:
+            left_s = min(deadline, observe_at) - time.monotonic()
+            if self._stop.wait(min(left_s, self._probe.interval_s)):
+                return
+            if time.monotonic() >= deadline or self._probe.wants_check():
+                return
+            if time.monotonic() >= observe_at:
+                if self._actions.is_watching_member:
+                    self._actions.check()
+                observe_at = time.monotonic() + short_s
 
     # ---- checks
 
@@ -152,6 +162,9 @@ class Guard:
         known = self._notifier.tracker.alerts
         result = self._with_own_alerts(checks.as_one_outage(result, known), known)
         result = with_prefixes(self._context, result, known)
+        new_ids = {alert.id for alert in result.found} - {alert.id for alert in known}
+        if new_ids & _PROBED and self._probe.confirms(self._stop):
+            result = replace(result, confirmed=_PROBED)
         with self._actions.result_lock:
             if self._actions.ended_count != ended_count:
                 return False  # an action ended during the check, and may have fixed what the check found

@@ -17,6 +17,10 @@ class Timings:
     check_interval_s: float = 120.0
     recheck_s: float = 20.0
     """Until the check that confirms a new problem."""
+    probe_s: float = 4.0
+    """Between two probes for a lost quorum or a full database."""
+    outage_s: float = 15.0
+    """How long those must fail to confirm a new problem. An election or a restart takes less."""
     gap_s: float = 300.0
     """After a longer gap between observations, a lost member may have been back meanwhile."""
     member_s: float = 600.0
