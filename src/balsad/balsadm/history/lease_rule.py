@@ -7,7 +7,7 @@ key: a service whose registration is left out stays unregistered. So, for a key 
     the cluster has it with the same lease and create revision    SAME_HOLDER    it goes back
     the cluster has it with another lease or create revision      OTHER_HOLDER   the present key stays
     its lease lives, and it was deleted with those of others      NOT_RELEASED   it goes back, and the plan says so
-    its name ends in its lease's ID, as in etcd's own locks       RELEASED       it is left out
+    its lease lives, and ends its name as in etcd's own locks     RELEASED       it is left out
     without renewal, its lease would have run out                 RUN_OUT        it is left out
     its lease is longer, as for sessions or caches                OUTLASTS       it goes back, and the plan says so
 
@@ -74,12 +74,14 @@ def judge_lease(
     ttl_s: int | None,
     age_s: float,
     is_deleted_by_mistake: bool = False,
+    is_live: bool = True,
 ) -> LeaseVerdict:
     """Judge a key that had the holder `old` in a state that is `age_s` old.
 
     `present` is also None if the cluster cannot be read.
     `ttl_s` is the time that the old lease was granted for; None if that lease does not exist.
     `is_deleted_by_mistake`: the old lease lives, and one request has deleted the key with a key of another lease.
+    `is_live`: the cluster is known to have the old lease, so that the key has not simply gone with the cluster's data.
     """
     if present is not None:
         return LeaseVerdict.SAME_HOLDER if present == old else LeaseVerdict.OTHER_HOLDER
@@ -89,7 +91,9 @@ def judge_lease(
         return LeaseVerdict.NOT_RELEASED
     if ttl_s <= age_s:
         return LeaseVerdict.RUN_OUT
-    return LeaseVerdict.RELEASED if old is not None and is_lock_of(key, old.lease) else LeaseVerdict.OUTLASTS
+    if is_live and old is not None and is_lock_of(key, old.lease):
+        return LeaseVerdict.RELEASED
+    return LeaseVerdict.OUTLASTS
 
 
 def age_since(time_s: float | None) -> float:

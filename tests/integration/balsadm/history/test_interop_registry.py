@@ -83,7 +83,7 @@ def test_a_restore_of_a_serving_cluster_after_the_leader_has_queued_again(site, 
 
     output = site.run("restore", "latest", "--target", tmp_path / "backups", "--yes")
 
-    wait_until(site.works)  # the former leader has lost its session, and has started again by itself
+    wait_until(site.works)
     assert site.services.leaders() == leaders
     site.restart_if_advised(output, "Restart the applications")
 

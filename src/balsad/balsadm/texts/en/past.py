@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "leases.left-out": "These keys with leases may be locks of earlier holders, and are left out (`restore --restore-leases` keeps them):",
     "leases.other-holder": "{count:,} that {count:has|have} another holder now: {prefixes}",
     "leases.run-out": "{count:,} whose {count:lease|leases} would have run out without renewal: {prefixes}",
-    "leases.released": "{count:,} of etcd's locks and elections that {count:is|are} not known to be held: {prefixes}",
+    "leases.released": "{count:,} of etcd's locks and elections that {count:was|were} released: {prefixes}",
     "leases.with-lease": "{count:,} more of those earlier holders, which lose their leases and must start again: {prefixes}",
     "leases.election-waits": "Patroni ({scope}) waits up to {seconds} s for its nodes, and then elects the most advanced.",
     "leases.present-holders": "{count:,} {count:key with a lease keeps its present holder|keys with leases keep their present holders}: {keys}",

@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "leases.left-out": "以下带租约的键可能是先前持有者的锁，不会恢复（`restore --restore-leases` 会保留它们）：",
     "leases.other-holder": "{count:,} 个现在已有其他持有者：{prefixes}",
     "leases.run-out": "{count:,} 个的租约若不续期现已过期：{prefixes}",
-    "leases.released": "{count:,} 个属于 etcd 的锁或选举，且无法确认仍被持有：{prefixes}",
+    "leases.released": "{count:,} 个属于 etcd 的锁或选举，且已被释放：{prefixes}",
     "leases.with-lease": "另有 {count:,} 个属于这些先前的持有者，它们将失去租约，须重新开始：{prefixes}",
     "leases.election-waits": "Patroni（{scope}）最多等待其节点 {seconds} 秒，然后选出数据最新的节点。",
     "leases.present-holders": "{count:,} 个带租约的键保留其当前持有者：{keys}",

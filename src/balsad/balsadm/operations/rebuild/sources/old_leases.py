@@ -10,7 +10,7 @@ kept_holders.py checks that the verdicts are still true later.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -83,7 +83,7 @@ class OldLeases:
         read = None
         if self._cluster is not None:
             read = ask_cluster(self._cluster, lambda client: self._read_cluster(client, old, old_scopes))
-        verdicts, present = read or (self._judge(old, {}), PresentKeys(scopes=old_scopes))
+        verdicts, present = read or (self._judge(old, {}, set()), PresentKeys(scopes=old_scopes))
 
         edits = _Edits()
         for key, kv in present.held.items():
@@ -97,7 +97,7 @@ class OldLeases:
         for scope in sorted(present.scopes):
             self._restore_patroni(scope, old, present, edits)
 
-        taken = _former_holders(old, verdicts, present, is_read=read is not None) - edits.granted.keys()
+        taken = _former_holders(old, verdicts, present) - edits.granted.keys()
         left_out: dict[str, list[bytes]] = {reason: [] for reason in (*_REASONS.values(), _WITH_LEASE)}
         kept = []
         for key, holder in sorted(old.holders.items()):
@@ -141,7 +141,9 @@ class OldLeases:
         if self._cluster is not None and (changes := self.kept.compare(self._cluster)) and changes.locks:
             raise Problem("lock-changed-hands", code=REFUSED, keys=name_keys(changes.locks))
 
-    def _judge(self, old: LeasedRows, present: Mapping[bytes, Holder], mistakes: Collection[bytes] = ()) -> _Verdicts:
+    def _judge(
+        self, old: LeasedRows, present: Mapping[bytes, Holder], live: Set[int], mistakes: Collection[bytes] = ()
+    ) -> _Verdicts:
         age_s, verdicts = age_since(self._time_s), {}
         for key, holder in old.holders.items():
             verdicts[key] = judge_lease(
@@ -151,6 +153,7 @@ class OldLeases:
                 ttl_s=old.ttls.get(holder.lease),
                 age_s=age_s,
                 is_deleted_by_mistake=key in mistakes,
+                is_live=holder.lease in live,
             )
         return verdicts
 
@@ -158,13 +161,13 @@ class OldLeases:
         self, client: Client, old: LeasedRows, old_scopes: set[bytes]
     ) -> tuple[_Verdicts, PresentKeys]:
         holders, live = await read_holders(client, old.holders)
-        verdicts = self._judge(old, holders)
+        verdicts = self._judge(old, holders, live)
         doubtful = {
             key: holder for key, holder in old.holders.items() if verdicts[key].may_be_released and holder.lease in live
         }
         if doubtful:
             revision = max(int.from_bytes(old.rows[key][:8]) for key in doubtful)  # all of them existed then
-            verdicts = self._judge(old, holders, await deleted_in_bulk(client, doubtful, revision, b""))
+            verdicts = self._judge(old, holders, live, await deleted_in_bulk(client, doubtful, revision, b""))
         if self._is_deferred:
             return verdicts, PresentKeys(scopes=old_scopes)
         new_holders = {holders[key].lease for key in _moved(verdicts)}
@@ -208,11 +211,9 @@ def _moved(verdicts: _Verdicts) -> list[bytes]:
     return [key for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER and may_be_lock(key)]
 
 
-def _former_holders(old: LeasedRows, verdicts: _Verdicts, present: PresentKeys, *, is_read: bool) -> set[int]:
+def _former_holders(old: LeasedRows, verdicts: _Verdicts, present: PresentKeys) -> set[int]:
     """The old leases whose owners may believe that they hold a lock which the restored cluster does not give them."""
     leases = {old.holders[key].lease for key in _moved(verdicts)}
-    if not is_read:
-        leases.update(old.holders[key].lease for key, verdict in verdicts.items() if verdict is LeaseVerdict.RELEASED)
     for lease, keys in present.attached.items():
         if lease in old.ttls and any(is_lock_of(key, lease) and key not in old.holders for key in keys):
             leases.add(lease)
