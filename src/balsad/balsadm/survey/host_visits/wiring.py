@@ -21,7 +21,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
-from balsad.balsadm.hosts.local_clusters import find_installed
+from balsad.balsadm.hosts.local_clusters import InstalledMember, find_installed
 from balsad.balsadm.hosts.model.host import DEFAULT_SERVICE, MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
@@ -117,9 +117,18 @@ def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
     with suppress(Problem):  # the visit has reported that
         found = find_installed(host, with_containers=False)
         related = [own for own in found if any(url in listed for _, url in own.initial_peers)]
+        related = [own for own in related if not any(_is_server_of(other, own, node) for other in facts.members)]
         if len(related) == 1 and shares_network(host, server := _with_files(related[0].server, host)):
             return replace(node, host=_host_of(server, host), server=server, is_running=related[0].is_running)
     return node
+
+
+def _is_server_of(other: MemberFacts, found: InstalledMember, node: Node) -> bool:
+    """Whether a server on the node's host is another member, and not a copy of that member's settings."""
+    if other.name == node.name or set(other.peer_urls).isdisjoint(found.server.peer_urls):
+        return False
+    shares_host = not set(map(hostname_of, other.peer_urls)).isdisjoint(map(hostname_of, node.peer_urls))
+    return shares_host or found.is_running
 
 
 def _with_files(server: EtcdServer, host: MemberHost) -> EtcdServer:
