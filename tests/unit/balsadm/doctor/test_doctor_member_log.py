@@ -91,7 +91,7 @@ def test_a_member_that_rejects_a_removed_one_has_not_exited():
 def test_control_characters_are_escaped():
     line = "\x1b[31m" + entry("fatal", "a\x1b]0;title\x07\nNext: rm") + "\x1b[0m"
 
-    assert diagnosis(line).log_line == r"2026-12-18T15:00:04Z a\x1b]0;title\x07\x0aNext: rm"
+    assert diagnosis(line).log_line == r"2026-12-18T15:00:04Z a\x1b]0;title\x07\nNext: rm"
 
 
 @pytest.mark.parametrize(("found", "variant"), [(diagnosis(IN_USE), "exited"), (diagnosis(running=True), "running")])

@@ -96,7 +96,7 @@ def test_control_characters_in_names_are_escaped(path):
     with open_store(path) as store:
         store.add(replace(sample(), prefixes={"/a\x1b[2J\n/": Load(writes=200, write_bytes=20e6)}))
 
-    assert balsadm("top", "--at=2023-11-14T22:13:15Z").out.count(r"/a\x1b[2J\x0a/") == 3
+    assert balsadm("top", "--at=2023-11-14T22:13:15Z").out.count(r"/a\x1b[2J\n/") == 3
 
 
 def test_a_short_fault_survives_merging_until_it_expires(path):
