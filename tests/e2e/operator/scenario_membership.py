@@ -6,6 +6,7 @@ The scenarios of scenario_lifecycle.py can be chained with these.
 from __future__ import annotations
 
 import shutil
+import subprocess
 import sys
 import tarfile
 import tomllib
@@ -455,6 +456,18 @@ def create(cluster: TlsCluster) -> None:
         host.run("systemctl is-enabled etcd && test -x /opt/etcd-*/etcd")
     assert_settled(cluster)
     cluster.balsadm("certs", "renew", "--yes")
+    app = cluster.balsadm("certs", "issue", "app", "--to-dir", str(cluster.folder / "app"))["result"]
+    curl = [
+        "curl",
+        "-sf",
+        "--http1.1",
+        "--noproxy",
+        "*",
+        *(word for name in ("cacert", "cert", "key") for word in (f"--{name}", app[name])),
+    ]
+    for host in cluster.hosts:
+        client, peer = (subprocess.run([*curl, f"https://{host.address}:{port}/version"]) for port in (2379, 2380))
+        assert client.returncode == 0 and peer.returncode != 0
 
 
 if __name__ == "__main__":

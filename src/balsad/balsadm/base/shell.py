@@ -21,14 +21,16 @@ def command_line(*words: str | bytes) -> str:
     return " ".join(quote(text) for text in texts)
 
 
-def etcdctl_command(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments: str) -> str:
+def etcdctl_command(
+    endpoints: Sequence[str], credentials: Mapping[str, str], *arguments: str, program: Sequence[str] = ("etcdctl",)
+) -> str:
     """An etcdctl command that acts on these endpoints in any shell.
 
     It sets variables instead of flags, because etcdctl rejects a flag whose variable is set too.
     """
     variables = {"ETCDCTL_ENDPOINTS": ",".join(endpoints), **credentials}
     assignments = (f"{name}={quote(value)}" for name, value in variables.items())
-    return " ".join([*assignments, command_line("etcdctl", *arguments)])
+    return " ".join([*assignments, command_line(*program, *arguments)])
 
 
 def quote(word: str | bytes) -> str:

@@ -66,6 +66,15 @@ def _certs() -> list[Command]:
             result={**REPAIR, **RENEWED, "requests": [str]},
         ),
         Subcommand(
+            "issue NAME",
+            "maintenance.certs:issue",
+            text("to-dir"),
+            *repeated("ca-key"),
+            number("days"),
+            changes=False,
+            result={"name": str, "cert": str, "key": str, "cacert": str, "expires": str},
+        ),
+        Subcommand(
             "install DIR",
             "maintenance.certs:install",
             text("observe"),

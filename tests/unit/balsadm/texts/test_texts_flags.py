@@ -41,6 +41,7 @@ PRINTED_BY = {
     "invocation/repairs/rebuild": REBUILDS,
     "invocation/repairs/space": ("recover space",),
     "operations/certs/": ("certs renew", "recover"),
+    "operations/certs/client_certificate": ("certs issue",),
     "operations/engine/links": REBUILDS,
     "operations/membership/": ("member add", "member move", *REBUILDS),
     "operations/membership/remove": ("member remove", "recover"),

@@ -1,9 +1,10 @@
-"""`balsadm certs`, `certs renew` and `certs install`."""
+"""`balsadm certs`, `certs renew`, `certs issue` and `certs install`."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -13,6 +14,7 @@ from cryptography import x509
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import launcher
 from balsad.balsadm.cluster import routes
@@ -28,8 +30,10 @@ from balsad.balsadm.invocation.repairs.certificates import (
     report_failures,
 )
 from balsad.balsadm.operations.certs import planning
+from balsad.balsadm.operations.certs.client_certificate import ClientFiles, issue_client_certificate, write_client_files
 from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
+from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
 from balsad.balsadm.operations.certs.renewal import CertificatesGoal
 from balsad.balsadm.survey.member_search.member_hosts import inspect_members
@@ -89,6 +93,23 @@ def renew(context: Context) -> None:
         _write_requests(context, inventory, os.path.abspath(directory), options)
     else:
         renew_certificates(launcher(context), action)
+
+
+def issue(context: Context) -> None:
+    name, days, output = context.args[0], context.flags.number("days"), context.output
+    files = ClientFiles.of(context.flags.text("to-dir"), name)
+    if context.given("days") and days < 1:
+        raise Problem("cert-days", code=USAGE, flag="days")
+    inventory = _inspect(context, connect(context.session, may_be_down=True))
+    keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
+    issued = issue_client_certificate(inventory, name, days, keys)
+    write_client_files(files, issued)
+    expires = pem.expiry(issued.pair.certificate)
+    output.result.update(name=name, **asdict(files), expires=expires.isoformat())
+    output.say("certs.issued", name=name, date=f"{expires:%Y-%m-%d}")
+    output.table(("role", "file"), [("--cert", files.cert), ("--key", files.key), ("--cacert", files.cacert)])
+    if issued.can_use_peer_port:
+        output.find("peer-port-accepts-clients", about=name)
 
 
 def install(context: Context) -> None:

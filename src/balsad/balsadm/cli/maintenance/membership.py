@@ -35,6 +35,7 @@ def create(context: Context) -> None:
         raise Problem("flag-required", code=USAGE, flag="hosts", example=context.text("example.cluster create"))
     plan = CreatePlan(
         name=name,
+        restricts_peers=True,
         cluster_file=os.path.abspath(config.path_to_write(os.environ)),
         hosts=parse_hosts(context.flags.texts("hosts"), context.flags.text("program-dir")),
         timeout_s=parse_duration(context.flags.text("timeout")),

@@ -7,6 +7,7 @@
     handshake.py   verifies a certificate with a real TLS connection
     planning.py    decides what `certs renew` and `certs install` do
     renewal.py     the steps that replace certificates, restart members and verify the result
+    client_certificate.py   `certs issue`: a new key and certificate for an application
 
 Private keys never leave their host. A certificate is built here, and only its signature is computed where the key is.
 """

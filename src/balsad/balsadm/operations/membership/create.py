@@ -10,6 +10,8 @@ created on its host.
 from __future__ import annotations
 
 import os
+import shutil
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -18,9 +20,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
+from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import etcdctl_command
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
@@ -48,6 +52,10 @@ _PEER_PORT: Final = 2380
 _HOST_PKI: Final = "/etc/etcd/pki"
 _ENVIRONMENT_FILE: Final = "/etc/default/etcd"
 _LOCAL_NAMES: Final = ("localhost", "127.0.0.1", "::1")
+MEMBER_COMMON_NAME: Final = "cluster-member"
+"""All members' certificates have it, and the peer port accepts no other. Applications get theirs from the same CA."""
+_HISTORY_RETENTION: Final = "24h"
+"""A mistake can still be rolled back on the next day."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,6 +66,8 @@ class CreatePlan:
     timeout_s: float
     new_cluster_id: str = ""
     """Known once the members serve."""
+    restricts_peers: bool = False
+    """False in the journals of earlier releases, whose installed members have other common names."""
 
     @property
     def pki_directory(self) -> str:
@@ -214,9 +224,23 @@ class CreateCluster(Operation[CreatePlan]):
         sentences = (
             Note("create.done", {"name": plan.name, "endpoints": ", ".join(endpoints)}),
             tolerance_note(len(plan.hosts)),
+            Note("create.etcdctl", {"command": self._etcdctl_command()}),
+            Note("create.clients", {"name": plan.name}),
             Note("create.ca-key", {"path": ca_key, "name": plan.name}),
         )
         return Outcome(result=result, sentences=sentences, cluster_id=plan.new_cluster_id)
+
+    def _etcdctl_command(self) -> str:
+        """With an etcdctl that this machine has. balsadm's own package has its code, but installs no such command."""
+        settings = self.plan.settings
+        directories = (
+            os.path.dirname(program.installed_path(self.plan.hosts[0], self.journal.stamp)),
+            os.path.dirname(sys.executable),
+        )
+        found = "etcdctl" if shutil.which("etcdctl") else shutil.which("etcdctl", path=os.pathsep.join(directories))
+        words = (found,) if found else python_command("-c", "from balsad.ctl.etcdctl import main; main()")
+        files = {f"ETCDCTL_{name.upper()}": settings[name] for name in ("cacert", "cert", "key")}
+        return etcdctl_command(settings["endpoints"], files, "member", "list", program=words)
 
     def _create_ca(self) -> None:
         """No host has a certificate yet, so an interrupted attempt is simply replaced."""
@@ -240,7 +264,7 @@ class CreateCluster(Operation[CreatePlan]):
         put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
         peers = [other.peer_urls[0] for other in plan.hosts if other != host]
         # Only the subject, names and usages of the template are used.
-        template = generate.issue(generate.create_ca("template", days=1), host.name[:64], _LOCAL_NAMES, days=1)
+        template = generate.issue(generate.create_ca("template", days=1), MEMBER_COMMON_NAME, _LOCAL_NAMES, days=1)
         order = CertificateOrder(
             ssh=host.ssh,
             path=f"{_HOST_PKI}/member.pem",
@@ -268,7 +292,11 @@ class CreateCluster(Operation[CreatePlan]):
             "initial-cluster": addresses.initial_cluster({other.name: other.peer_urls for other in self.plan.hosts}),
             "initial-cluster-state": "new",
             "initial-cluster-token": f"{self.plan.name}-{self.journal.stamp}",
+            "auto-compaction-mode": "periodic",
+            "auto-compaction-retention": _HISTORY_RETENTION,
         }
+        if self.plan.restricts_peers:
+            settings["peer-cert-allowed-cn"] = MEMBER_COMMON_NAME
         files = {"cert-file": order.path, "key-file": order.key_path, "trusted-ca-file": f"{_HOST_PKI}/ca.pem"}
         for prefix in ("", "peer-"):
             settings |= {prefix + name: value for name, value in {**files, "client-cert-auth": "true"}.items()}

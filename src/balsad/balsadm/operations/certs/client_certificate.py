@@ -1,0 +1,142 @@
+"""`certs issue`: a certificate for an application, signed by a CA that every member trusts for clients.
+
+It has no host names and only the usage clientAuth. Its key is created in memory, and stored only on this machine.
+All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from cryptography import x509
+
+from balsad.balsadm.base import pem
+from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, new_private_file
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.operations.certs.inventory import Inventory, Role, Trust
+from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.base.small_files import read_small_file
+from balsad.base.tls import generate
+
+_NAME: Final = re.compile(r"\w[\w.@:-]{0,63}", re.ASCII)
+"""A common name has at most 64 bytes, and this one also names the files."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClientFiles:
+    cert: str
+    key: str
+    cacert: str
+
+    @classmethod
+    def of(cls, directory: str, name: str) -> ClientFiles:
+        if not _NAME.fullmatch(name) or name == "ca":
+            raise Problem("client-name-invalid", code=USAGE, name=name)
+        return cls(*(os.path.abspath(os.path.join(directory, f"{stem}.pem")) for stem in (name, f"{name}-key", "ca")))
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCertificate:
+    pair: generate.KeyPair
+    server_cas: Sequence[x509.Certificate]
+    """The CAs with which the client verifies the members."""
+    can_use_peer_port: bool
+    """Whether a member cannot tell it from another member."""
+
+
+def issue_client_certificate(inventory: Inventory, name: str, days: int, keys: Sequence[KeyFile]) -> ClientCertificate:
+    servers = [member.server for member in inventory.members if member.server is not None]
+    issuer = _find_client_issuer(inventory, keys)
+    if hostnames := next(filter(None, (server.flags.get("client-cert-allowed-hostname") for server in servers)), ""):
+        raise Problem("client-names-restricted", code=REFUSED, names=hostnames)
+    is_peer_ca = any(_contains(bundle, issuer.certificate) for bundle in _bundles(inventory, Trust.PEERS))
+    if is_peer_ca and any(name in _allowed_peer_names(server) for server in servers):
+        raise Problem("client-name-of-members", code=REFUSED, name=name)
+    for file in inventory.files:
+        if any(use.trust is Trust.CLIENTS for use in file.uses):
+            require_same_clock(file.machine)
+    # Only the key, subject and usages of the template are used.
+    template = generate.issue(generate.create_ca("template", days=1), name, days=1)
+    pair = generate.KeyPair(issuer.issue(template.certificate, days=days), template.key)
+    can_use_peer_port = is_peer_ca and not all(map(_checks_peer_names, servers))
+    return ClientCertificate(pair, _server_cas(inventory) or [issuer.certificate], can_use_peer_port)
+
+
+def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer:
+    """A CA that the peers do not trust is preferred, because its certificates cannot act as a member."""
+    bundles, peer_bundles = _bundles(inventory, Trust.CLIENTS), _bundles(inventory, Trust.PEERS)
+    if not bundles:
+        raise next(iter(inventory.failures.values()), Problem("no-client-ca", code=REFUSED))
+    trusted = [ca for ca in bundles[0] if all(_contains(bundle, ca) for bundle in bundles)]
+    if not trusted:
+        raise Problem("client-cas-differ", code=REFUSED)
+    valid = [ca for ca in trusted if pem.expiry(ca) > datetime.now(UTC)]
+    if not valid:
+        raise Problem("renew-ca-first", code=REFUSED, subject=trusted[0].subject.rfc4514_string())
+    missing = []
+    for ca in sorted(valid, key=lambda ca: any(_contains(bundle, ca) for bundle in peer_bundles)):
+        try:
+            return find_issuer(inventory, ca, keys)
+        except CaKeyMissing as problem:
+            missing.append(problem)
+    raise Problem("no-client-ca-key", code=REFUSED, **missing[0].facts)
+
+
+def _bundles(inventory: Inventory, trust: Trust) -> list[tuple[x509.Certificate, ...]]:
+    files = (file for file in inventory.files if any(use.trust is trust for use in file.uses))
+    return [file.certificates for file in files if file.certificates]
+
+
+def _contains(bundle: Sequence[x509.Certificate], ca: x509.Certificate) -> bool:
+    return any(pem.have_same_key(ca, other) for other in bundle)
+
+
+def _allowed_peer_names(server: EtcdServer) -> list[str]:
+    return [name.strip() for name in server.flags.get("peer-cert-allowed-cn", "").split(",")]
+
+
+def _checks_peer_names(server: EtcdServer) -> bool:
+    return bool(server.flags.get("peer-cert-allowed-cn") or server.flags.get("peer-cert-allowed-hostname"))
+
+
+def _server_cas(inventory: Inventory) -> list[x509.Certificate]:
+    """The topmost known CA of each member's server certificate, or that certificate if it is self-signed."""
+    cas: list[x509.Certificate] = []
+    for file in inventory.leaves:
+        if Role.SERVER in file.roles:
+            cas += file.certificates[:1] if pem.is_root(file.certificates[0]) else inventory.cas_above(file)[-1:]
+    return list(dict.fromkeys(cas))
+
+
+def write_client_files(files: ClientFiles, issued: ClientCertificate) -> None:
+    """Write all files or none, and replace none. A CA file that has the same certificates is used as it is."""
+    contents = {files.key: issued.pair.key_pem, files.cert: issued.pair.certificate_pem}
+    if not _has_certificates(files.cacert, issued.server_cas):
+        contents[files.cacert] = pem.encode(issued.server_cas).encode()
+    if taken := [path for path in contents if os.path.lexists(path)]:
+        raise Problem("client-files-exist", code=REFUSED, paths=", ".join(taken))
+    directory = os.path.dirname(files.key)
+    with os_errors_as("system", path=directory), ExitStack() as on_failure:
+        make_private_directory(directory)
+        for path, data in contents.items():
+            with new_private_file(path) as file:
+                file.write(data)
+                if path != files.key:
+                    os.fchmod(file.fileno(), PUBLIC_FILE)
+            on_failure.callback(os.unlink, path)
+        on_failure.pop_all()
+
+
+def _has_certificates(path: str, certificates: Sequence[x509.Certificate]) -> bool:
+    try:
+        return set(certificates) <= set(pem.parse(read_small_file(path).decode("utf-8-sig")))
+    except (OSError, ValueError):
+        return False
