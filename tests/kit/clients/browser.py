@@ -32,7 +32,7 @@ FLAGS = (
     "--hide-scrollbars",
     "--remote-debugging-pipe",
 )
-ANSWER_S = 120.0
+RESPONSE_S = 120.0
 KEYS = {"Tab": 9, "Enter": 13, "Escape": 27}
 IS_FINAL = "document.readyState === 'complete' && !document.querySelector('meta[http-equiv=refresh]')"
 """A page that redirects, or that waits for its data while scripts are disabled, is replaced at any moment."""
@@ -55,7 +55,7 @@ class Browser:
         to_read, self._write = os.pipe()
         self._read, to_write = os.pipe()
         own = [*FLAGS, f"--user-data-dir={self.profile}", *flags, *(["--no-sandbox"] if os.getuid() == 0 else [])]
-        # It reads commands from descriptor 3 and writes answers to 4.
+        # It reads commands from descriptor 3 and writes responses to 4.
         shell = f'exec "$@" 3<&{to_read} 4>&{to_write}'
         self._process = subprocess.Popen(
             ["bash", "-c", shell, "bash", CHROMIUM, *own, "about:blank"],
@@ -102,7 +102,7 @@ class Browser:
             message["sessionId"] = self._session
         os.write(self._write, json.dumps(message).encode() + b"\0")
         while True:
-            response = self._next(ANSWER_S)
+            response = self._next(RESPONSE_S)
             if response.get("id") == self._last:
                 if "error" in response:
                     is_replaced = any(text in response["error"]["message"] for text in PAGE_REPLACED)
@@ -113,7 +113,7 @@ class Browser:
     def _next(self, timeout_s: float) -> dict[str, Any]:
         while b"\0" not in self._buffer:
             if not select.select([self._read], [], [], timeout_s)[0]:
-                raise PageError("the browser does not answer")
+                raise PageError("the browser does not respond")
             data = os.read(self._read, 1 << 20)
             if not data:
                 raise PageError("the browser has ended")
@@ -128,7 +128,7 @@ class Browser:
         for event in ("Page.frameNavigated", "Page.loadEventFired"):
             while at == len(self.events) or self.events[at].get("method") != event:
                 if at == len(self.events):
-                    self.events.append(self._next(ANSWER_S))
+                    self.events.append(self._next(RESPONSE_S))
                 else:
                     at += 1
         self.until(IS_FINAL)
@@ -150,7 +150,7 @@ class Browser:
             raise PageError(str(result["exceptionDetails"]))
         return result["result"].get("value")
 
-    def until(self, script: str, timeout_s: float = ANSWER_S) -> Any:
+    def until(self, script: str, timeout_s: float = RESPONSE_S) -> Any:
         """Wait until an expression is true."""
         return wait_until(
             lambda: self.run(script),
@@ -168,17 +168,19 @@ class Browser:
         )
         return texts
 
-    def click(self, selector: str) -> None:
-        """Click an element with the mouse, and wait for the next page."""
+    def click(self, selector: str, *, loads: bool = True, count: int = 1) -> None:
+        """Click an element with the mouse `count` times; with `loads`, wait for the next page."""
         self.events.clear()
-        place = self.run(
-            f"(() => {{ const one = document.querySelector({json.dumps(selector)});"
-            " one.scrollIntoView({block: 'center'}); const box = one.getBoundingClientRect();"
+        x, y = self.run(
+            f"(() => {{ const element = document.querySelector({json.dumps(selector)});"
+            " element.scrollIntoView({block: 'center'}); const box = element.getClientRects()[0];"
             " return [box.x + box.width / 2, box.y + box.height / 2]; })()"
         )
-        for kind in ("mousePressed", "mouseReleased"):
-            self.call("Input.dispatchMouseEvent", type=kind, x=place[0], y=place[1], button="left", clickCount=1)
-        self._wait_for_page()
+        for number in range(1, count + 1):
+            for kind in ("mousePressed", "mouseReleased"):
+                self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=number)
+        if loads:
+            self._wait_for_page()
 
     def type(self, text: str) -> None:
         self.call("Input.insertText", text=text)

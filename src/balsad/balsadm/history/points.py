@@ -22,6 +22,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE
+from balsad.balsadm.backup.catalog.segment_store import SegmentGoneError
 from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, load_targets, newest_target
 from balsad.balsadm.backup.restore_points.outcomes import (
     ExactPoint,
@@ -76,6 +77,7 @@ BACKUP: Final = "backup:"
 FILE: Final = "file:"
 LOOK_BACK_S: Final = 15.0
 """The time limit of a search for old versions of a key."""
+_RELISTINGS_MAX: Final = 3
 
 
 @contextmanager
@@ -280,6 +282,13 @@ def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T
 
     If a read fails, `search` is called again with each target alone.
     """
+    for _ in range(_RELISTINGS_MAX):
+        with suppress(SegmentGoneError):  # An archiver has merged segments: the same changes have other names now.
+            return _list_and_search(sources, search)
+    return _list_and_search(sources, search)
+
+
+def _list_and_search(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
     targets = _continued_targets(sources, needs_segments=True)
     if targets is None:
         return None

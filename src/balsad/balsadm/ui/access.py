@@ -81,7 +81,7 @@ class Sessions:
 
     def open(self, visitor: Visitor, *, secure: bool) -> str:
         """Begin a visitor's session; returns the cookie to set."""
-        self._forget()
+        self._evict_idle()
         secret = secrets.token_urlsafe(24)
         self._sessions[secret] = _Session(visitor, time.monotonic())
         return self._cookie(secret, secure)
@@ -101,7 +101,7 @@ class Sessions:
     def end(self) -> None:
         """End all sessions, with their watches."""
         for session in self._sessions.values():
-            session.visitor.leave()
+            session.visitor.close()
         self._sessions.clear()
 
     def _cookie(self, secret: str, secure: bool) -> str:
@@ -111,7 +111,7 @@ class Sessions:
         pairs = (pair.strip().partition("=") for pair in request.headers.get("cookie", "").split(";"))
         return next((value for name, _, value in pairs if name == self._name), "")
 
-    def _forget(self) -> None:
+    def _evict_idle(self) -> None:
         """Remove sessions that were not used for long, and the oldest if there are too many."""
         before = time.monotonic() - LIFETIME_S
         self._sessions = {secret: session for secret, session in self._sessions.items() if session.used > before}

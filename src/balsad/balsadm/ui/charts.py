@@ -70,7 +70,7 @@ async def page(visit: Visit) -> Page:
         samples = await visit.recorded(now - length_s, step_s)
     if not samples:
         text = texts("ui.charts.soon", seconds=int(step_s)) if period == "hour" else texts("ui.charts.unrecorded")
-        return titled(title, links, notice(text), renew_s=int(step_s))
+        return titled(title, links, notice(text), refresh_s=int(step_s))
     if period == "hour":
         length_s = min(length_s, max(PERIOD_MIN_S, *(now - ring[0].taken for ring in samples.values())))
         caption = texts("ui.charts.span", count=round(length_s / 60))
@@ -83,7 +83,7 @@ async def page(visit: Visit) -> Page:
         links,
         _legend(texts, samples, now - gap_s),
         tag("div", [_chart(texts, samples, axis, chart, gap_s) for chart in CHARTS], class_="charts"),
-        renew_s=int(step_s),
+        refresh_s=int(step_s),
     )
 
 
@@ -106,13 +106,13 @@ def _chart(texts: Texts, samples: Mapping[str, Sequence[Point]], axis: TimeAxis,
     title = texts(f"ui.charts.{chart.name}")
     if chart.unit == "count":
         # Every member counts the same leader changes, so the total is the largest count and not the sum.
-        current = written(max(sum(value for _, value in member) for member in points), chart.unit)
+        current = formatted(max(sum(value for _, value in member) for member in points), chart.unit)
         caption, top = texts("ui.charts.in-all"), round_up(max(2.0, peak))
     else:
         newest = [member[-1][1] for member in points if member and axis.end - member[-1][0] <= gap_s]
-        current = written(max(newest, default=None), chart.unit)
-        caption, top = texts("ui.charts.peak", most=written(peak, chart.unit)), round_up(peak)
-    value_labels = [tag("span", written(top * share, chart.unit)) for share in (1, 0.5, 0)]
+        current = formatted(max(newest, default=None), chart.unit)
+        caption, top = texts("ui.charts.peak", most=formatted(peak, chart.unit)), round_up(peak)
+    value_labels = [tag("span", formatted(top * share, chart.unit)) for share in (1, 0.5, 0)]
     return tag(
         "section",
         tag("h2", title),
@@ -141,7 +141,7 @@ def _runs(ring: Sequence[Point], chart: Chart, axis: TimeAxis, gap_s: float) -> 
     return [run for run in runs if run]
 
 
-def written(value: float | None, unit: str) -> str:
+def formatted(value: float | None, unit: str) -> str:
     """A number with its unit; - if it is unknown."""
     if value is None:
         return "-"

@@ -6,28 +6,59 @@ import asyncio
 import time
 from collections import deque
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.cluster.paging import common_start
 from balsad.client import Client
 from balsad.client.messages import Event
 from balsad.errors import CompactedError
 
-EVENTS_KEPT: Final = 200
+REQUESTS_MAX: Final = 1000
 IDLE_S: Final = 60.0
 FEEDS_MAX: Final = 4
 HISTORY_REVISIONS: Final = 500
 HISTORY_WAIT_S: Final = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class KeyChange:
+@dataclass(slots=True)
+class KeySpan:
+    """Some keys: their common prefix and their number."""
+
+    prefix: bytes
+    count: int
+    is_one_key: bool = False
+    """Whether `prefix` is the whole name of the only key."""
+
+    def add(self, key: bytes) -> None:
+        if not key.startswith(self.prefix):
+            self.prefix = common_start([self.prefix, key])
+        self.count += 1
+        self.is_one_key = False
+
+
+@dataclass(slots=True)
+class WriteRequest:
+    """The changes that one request has made under the watched prefix. Each request has its own revision."""
+
+    revision: int
     at: datetime | None
     """None if the time is unknown: etcd's history has no timestamps."""
-    kind: str
-    key: bytes
-    revision: int
+    by_kind: dict[str, KeySpan] = field(default_factory=dict)
+    """By the result of `change_kind`."""
+
+    def add(self, key: bytes, kind: str) -> None:
+        if kind in self.by_kind:
+            self.by_kind[kind].add(key)
+        else:
+            self.by_kind[kind] = KeySpan(key, 1, is_one_key=True)
+
+    @property
+    def keys(self) -> KeySpan:
+        spans = self.by_kind.values()
+        count = sum(span.count for span in spans)
+        return KeySpan(common_start([span.prefix for span in spans]), count, is_one_key=count == 1)
 
 
 def change_kind(*, is_deletion: bool, version: int) -> str:
@@ -37,15 +68,15 @@ def change_kind(*, is_deletion: bool, version: int) -> str:
 
 
 class Feed:
-    """The latest events under a prefix, newest first. It starts with recent history from before `revision`."""
+    """The latest write requests under a prefix, newest first. It starts with recent history from before `revision`."""
 
     def __init__(self, client: Client, prefix: bytes, revision: int) -> None:
         self.prefix = prefix
         self.since = datetime.now(UTC)
         self.used = time.monotonic()
         self.count = 0
-        """The number of events since the feed was opened."""
-        self.events: deque[KeyChange] = deque(maxlen=EVENTS_KEPT)
+        """The number of requests since the feed was opened."""
+        self.requests: deque[WriteRequest] = deque(maxlen=REQUESTS_MAX)
         self._opened_at = revision
         self._has_events = asyncio.Event()
         self.task = asyncio.ensure_future(self._run(client))
@@ -70,16 +101,19 @@ class Feed:
             async for response in watcher:
                 if time.monotonic() - self.used > IDLE_S:
                     return
-                now = datetime.now(UTC)
                 for event in response.events:
-                    kv = event.kv
-                    is_live = kv.mod_revision > self._opened_at
-                    kind = change_kind(is_deletion=event.type == Event.DELETE, version=kv.version)
-                    self.events.appendleft(KeyChange(now if is_live else None, kind, kv.key, kv.mod_revision))
-                    self.count += is_live
+                    self._add(event)
                 self._has_events.set()
         finally:
             watcher.cancel()
+
+    def _add(self, event: Event) -> None:
+        kv = event.kv
+        if not self.requests or self.requests[0].revision != kv.mod_revision:
+            is_live = kv.mod_revision > self._opened_at
+            self.requests.appendleft(WriteRequest(kv.mod_revision, datetime.now(UTC) if is_live else None))
+            self.count += is_live
+        self.requests[0].add(kv.key, change_kind(is_deletion=event.type == Event.DELETE, version=kv.version))
 
 
 class Feeds:
@@ -88,8 +122,8 @@ class Feeds:
         self._feeds: dict[bytes, Feed] = {}
 
     def get(self, prefix: bytes, revision: int) -> Feed:
-        """The feed of a prefix, started by the first call. Raises what ended it, as a RequestError."""
-        self._forget()
+        """The feed of a prefix, started by the first call. Raises the RequestError that ended it."""
+        self._evict_idle()
         feed = self._feeds.get(prefix)
         if feed is None or feed.task.done():
             self._feeds.pop(prefix, None)
@@ -98,7 +132,7 @@ class Feeds:
             while len(self._feeds) >= FEEDS_MAX:
                 self._end(min(self._feeds.values(), key=lambda feed: feed.used))
             feed = self._feeds[prefix] = Feed(self._client, prefix, revision)
-            asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)
+            asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)
         feed.used = time.monotonic()
         return feed
 
@@ -110,9 +144,9 @@ class Feeds:
         feed.task.cancel()
         del self._feeds[feed.prefix]
 
-    def _forget(self) -> None:
+    def _evict_idle(self) -> None:
         before = time.monotonic() - IDLE_S
         for feed in [feed for feed in self._feeds.values() if feed.used < before]:
             self._end(feed)
         if self._feeds:
-            asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)
+            asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsad.balsadm.ui.layout import finding_items, findings, notice, sub, titled
 from balsad.balsadm.ui.markup import join, tag
-from balsad.balsadm.ui.visit import SOON_S, Page, Visit
+from balsad.balsadm.ui.visit import LOADING_REFRESH_S, Page, Visit
+
+REFRESH_S: Final = 5
 
 
 async def page(visit: Visit) -> Page:
     texts = visit.texts
-    assert visit.source is not None, "without one there is no such page"
+    assert visit.source is not None, "the page exists only with a data source"
     checked = await visit.source.findings()
     title = texts("ui.tab.findings")
     if checked is None:
-        return titled(title, notice(texts("ui.findings.looking")), renew_s=SOON_S)
-    actions = checked.did(texts)
+        return titled(title, notice(texts("ui.findings.loading")), refresh_s=LOADING_REFRESH_S)
+    actions = checked.guard_actions(texts)
     none = notice(texts("ui.findings.none-seen")) if checked.unread else notice(texts("ui.findings.none"), "good")
     if checked.failure is not None:
         none = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
@@ -23,5 +27,6 @@ async def page(visit: Visit) -> Page:
         sub(texts("ui.findings.count", count=len(finding_items(texts, checked)))) if checked.findings else none,
         findings(texts, checked),
         join(tag("h2", texts("guard.did")), tag("ul", [tag("li", line) for line in actions])) if actions else None,
-        renew_s=30,
+        refresh_s=REFRESH_S,
+        read_at=checked.checked_at,
     )

@@ -32,12 +32,12 @@ from balsad.server.observe.metrics import Metrics
 from balsad.server.transport.rpc_server import RpcServer
 
 TABS: Final = ("overview", "keys", "changes", "charts")
-INSIDE: Final = ReadRate(250, rest=3.0)
+IN_MEMBER_RATE: Final = ReadRate(250, pause_factor=3.0)
 """Requests of the member's clients wait while it reads keys for a page."""
 
 
 def open_pages(
-    looking: RpcServer,
+    ui_server: RpcServer,
     config: ServerConfig,
     server: RpcServer,
     metrics: Metrics,
@@ -56,8 +56,8 @@ def open_pages(
         audit=audit,
         has_valid_login=log_in.is_valid,
     )
-    looking.serves_grpc = False
-    looking.http = site.handle
+    ui_server.serves_grpc = False
+    ui_server.http = site.handle
     samples.start()
 
     def end() -> None:
@@ -85,12 +85,12 @@ class LogIn:
                 raise Problem("ui-no-certificate", code=REFUSED)
             if any(not is_loopback(url.host) for url in urls):
                 raise Problem("ui-no-users", code=REFUSED, address=urls[0].address)
-            return Visitor(self._client("", ""), pace=INSIDE)
+            return Visitor(self._client("", ""), read_rate=IN_MEMBER_RATE)
         if not user or not password:
             return None
         client, password_hash = self._client(user, password), self._password_hash(user)
         try:
-            visitor = Visitor(await client.connect(), user, pace=INSIDE)
+            visitor = Visitor(await client.connect(), user, read_rate=IN_MEMBER_RATE)
         except AuthFailedError:
             await client.close()
             return None
@@ -113,7 +113,7 @@ class LogIn:
 
     def _client(self, user: str, password: str) -> Client:
         own = [url.text for url in self._config.advertise_client_urls]
-        return InsideClient(self._server, own, user, password, self._tls)
+        return InMemberClient(self._server, own, user, password, self._tls)
 
 
 class OwnAuditLog:
@@ -132,7 +132,7 @@ class OwnAuditLog:
             return await search_in_subprocess(self._path, wanted, limit)
 
 
-class InsideClient(Client):
+class InMemberClient(Client):
     """A client of this member without a socket; `only` reaches other members by the network."""
 
     def __init__(self, server: RpcServer, own: list[str], user: str, password: str, tls: SSLContext | None) -> None:

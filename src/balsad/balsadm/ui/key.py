@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote_from_bytes
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Compacted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State, Version
-from balsad.balsadm.ui.edit import is_editable
+from balsad.balsadm.ui.editor import is_editable
 from balsad.balsadm.ui.layout import (
     choice,
     day_and_time,
@@ -24,18 +27,23 @@ from balsad.balsadm.ui.layout import (
     sub,
     time_field,
     titled,
+    warnings,
 )
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, link, plain, tag
 from balsad.balsadm.ui.permitted import permitted
 from balsad.balsadm.ui.unconfirmed import unconfirmed_page
-from balsad.balsadm.ui.values import FORMS, block, difference, forms_of, reformatting
-from balsad.balsadm.ui.visit import Opened, Page, Visit
+from balsad.balsadm.ui.values import FORMATS, block, difference, formats_of, formatted, reformatting
+from balsad.balsadm.ui.visit import OpenedState, Page, SearchResult, Visit
 from balsad.base.go.sizes import humanize_bytes
 from balsad.client.messages import KeyValue
 from balsad.errors import PermissionDeniedError, RequestError
 
 VERSIONS: Final = 20
 VERSIONS_MAX: Final = 100
+REFRESH_S: Final = 5
+REFRESHED_BYTES_MAX: Final = 256 << 10
+"""A page whose versions are larger is read again only on request, to spare the cluster."""
+_INVALID_UTF8: Final = re.compile("[\udc80-\udcff]")
 
 
 async def page(visit: Visit) -> Page:
@@ -51,7 +59,7 @@ async def page(visit: Visit) -> Page:
         return await unconfirmed_page(visit, error, key, lambda opened: _read(visit, key, when, opened))
 
 
-async def _read(visit: Visit, key: bytes, when: str, opened: Opened | None, refused: str = "") -> Page:
+async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None, refused: str = "") -> Page:
     texts = visit.texts
     form = tag(
         "form",
@@ -64,26 +72,47 @@ async def _read(visit: Visit, key: bytes, when: str, opened: Opened | None, refu
         return Page(plain(key), join(key_head(visit, key), form))
     kv = (await opened.state.load([key])).get(key)
     limit = min(VERSIONS_MAX, visit.query.number("versions") or VERSIONS)
-    versions = await _history(visit, key, opened.state, kv, limit + 1)
-    more = await _stored_link(visit, key, opened)
-    if more is not None and visit.query.text("stored") and visit.source is not None:
-        newest = max((version.revision for version in versions), default=opened.state.revision)
-        versions, more = await visit.source.stored_versions(key, versions, newest, limit + 1), None
+    history = await _find_versions(visit, key, opened, kv, limit + 1)
+    above_versions = join(form, await _stored_link(visit, opened), warnings(texts, history.notes))
     # Large values and many differences take a while: they must not block the event loop.
-    return await asyncio.to_thread(_page, visit, key, kv, opened, versions, limit, join(form, more))
+    page = await asyncio.to_thread(_page, visit, key, kv, opened, history, limit, above_versions)
+    size_bytes = sum(len(version.kv.value) for version in history.items if version.kv)
+    if not opened.when and not visit.query.text("stored") and size_bytes <= REFRESHED_BYTES_MAX:
+        page.refresh_s = REFRESH_S
+    return page
 
 
-async def _stored_link(visit: Visit, key: bytes, opened: Opened) -> Child:
+async def _find_versions(
+    visit: Visit, key: bytes, opened: OpenedState, kv: KeyValue | None, limit: int
+) -> SearchResult[Version]:
+    """The newest versions, or those up to the revision `until`. With `stored`, the backup is searched, too."""
+    until = visit.query.number("until")
+    versions: Sequence[Version] = ()
+    if not until:
+        versions = await _history(visit, key, opened.state, kv, limit)
+    else:
+        with suppress(Compacted):
+            earlier = await visit.visitor.open(opened.at(until), key, visit.source if opened.is_from_file else None)
+            versions = await earlier.state.history(key, limit)
+    if not visit.query.text("stored") or visit.source is None or opened.is_from_file:
+        return SearchResult(versions)
+    newest = until or max((version.revision for version in versions), default=opened.state.revision)
+    return await visit.source.stored_versions(key, versions, newest, limit)
+
+
+async def _stored_link(visit: Visit, opened: OpenedState) -> Child:
     """A link to versions from stored changes, which may take a moment to read."""
-    if visit.source is None or ":" in opened.when:
+    if visit.source is None or opened.is_from_file or visit.query.text("stored"):
         return None
-    try:
-        kept = await visit.source.backups()
-    except Problem:
-        return None
-    if kept is None or kept.reach is None:
-        return None
-    return tag("p", tag("a", visit.texts("ui.key.stored"), href=link("/key", key=key, at=opened.when, stored=1)))
+    with suppress(Problem):  # if the target cannot be read, the link leads to that error
+        listing = await visit.source.backups()
+        if listing is not None and listing.recovery_window is None:
+            return None
+    return tag("p", tag("a", visit.texts("ui.key.stored"), href=_same_page(visit, opened, stored=1)))
+
+
+def _same_page(visit: Visit, opened: OpenedState, **changed: int) -> str:
+    return link("/key", **{**visit.query.parameters, "at": opened.when, **changed})
 
 
 async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, limit: int) -> Sequence[Version]:
@@ -102,10 +131,10 @@ def _page(
     visit: Visit,
     key: bytes,
     kv: KeyValue | None,
-    opened: Opened,
-    versions: Sequence[Version],
+    opened: OpenedState,
+    history: SearchResult[Version],
     limit: int,
-    form: Markup,
+    above_versions: Markup,
 ) -> Page:
     texts = visit.texts
     revision = grouped(opened.state.revision)
@@ -115,14 +144,14 @@ def _page(
         _facts(visit, kv),
         _value(visit, key, kv, opened.when) if kv else notice(texts("ui.key.none", revision=revision), "warn"),
         tag("h2", texts("ui.key.versions")),
-        _who(visit, key),
-        form,
-        _versions(visit, key, versions, limit, opened, kv.mod_revision if kv else 0),
+        _audit_link(visit, key),
+        above_versions,
+        _versions(visit, key, history.items, limit, opened, kv) if history.items or not history.notes else None,
     )
     return Page(plain(key), body)
 
 
-def _who(visit: Visit, key: bytes) -> Child:
+def _audit_link(visit: Visit, key: bytes) -> Child:
     if visit.audit is None or not visit.audit.may_read(visit.visitor.user):
         return None
     return tag("p", tag("a", visit.texts("ui.key.who"), href=link("/audit", key=key)))
@@ -145,46 +174,49 @@ def _facts(visit: Visit, kv: KeyValue | None) -> Child:
 
 def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
     texts = visit.texts
-    possible = forms_of(kv.value)
-    asked = visit.query.text("as")
-    form = asked if asked in possible else possible[0]
+    possible = formats_of(kv.value)
+    requested = visit.query.text("as")
+    form = requested if requested in possible else possible[0]
     options = [
         (texts(f"ui.form.{name}"), link("/key", key=key, at=when, as_=name), name == form)
-        for name in FORMS
+        for name in FORMATS
         if name in possible
     ]
-    text, is_whole = block(kv.value, form)
+    text, is_complete = block(kv.value, form)
     change = reformatting(kv.value, form)
-    # The button copies the displayed text, in which unprintable bytes are escaped.
-    may_copy = is_whole and (form != "text" or plain(kv.value).encode() == kv.value)
+    # The page escapes invisible characters, so the button has the exact text.
+    copied = formatted(kv.value, form).decode(errors="surrogateescape") if is_complete else None
+    may_copy = copied is not None and not _INVALID_UTF8.search(copied)
     may_edit = visit.may_change and not when and is_editable(kv.value)
     tools = tag(
         "div",
-        tag("button", texts("ui.copy"), type="button", data_copy="pre.value", data_done=texts("ui.copied"))
+        tag("button", texts("ui.copy"), type="button", data_copy=json.dumps(copied), data_done=texts("ui.copied"))
         if may_copy
         else None,
         tag("a", texts("ui.download"), href=link("/value", key=key, at=when), class_="button", download=True),
         tag("a", texts("ui.edit"), href=link("/edit", key=key), class_="button") if may_edit else None,
-        class_="does",
+        class_="actions",
     )
     return join(
         tag("div", choice(options, texts("ui.key.form")), tools, class_="over"),
         text,
         sub(texts(f"ui.key.{change}")) if change else None,
-        None if is_whole else notice(texts("ui.key.cut", size=humanize_bytes(len(kv.value)))),
+        None if is_complete else notice(texts("ui.key.cut", size=humanize_bytes(len(kv.value)))),
     )
 
 
 # ---- versions
 
 
-def _versions(visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: Opened, here: int) -> Markup:
+def _versions(
+    visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: OpenedState, kv: KeyValue | None
+) -> Markup:
     texts = visit.texts
     if not versions:
         return notice(texts("ui.key.no-versions"))
     olders = [*versions[1:], None]
     # The current version needs no restore link.
-    newest = None if ":" in opened.when else versions[0]
+    newest = None if opened.is_from_file or visit.query.number("until") else versions[0]
     rows = [
         _version(
             visit,
@@ -192,35 +224,62 @@ def _versions(visit: Visit, key: bytes, versions: Sequence[Version], limit: int,
             version,
             older,
             at=opened.at(version.revision),
-            is_here=version.revision == here,
-            may_go_back=visit.may_change and (version is not newest),
+            is_selected=kv is not None and version.revision == kv.mod_revision,
+            may_roll_back=visit.may_change and (version is not newest),
         )
         for version, older in zip(versions[:limit], olders, strict=False)
     ]
-    more = link("/key", key=key, at=opened.when, versions=limit * 5)
-    return join(
-        tag("ol", rows, class_="versions"),
-        tag("p", tag("a", texts("ui.key.more-versions"), href=more)) if len(versions) > limit < VERSIONS_MAX else None,
+    return join(tag("ol", rows, class_="versions"), _more_versions(visit, versions, limit, opened, kv))
+
+
+def _more_versions(
+    visit: Visit, versions: Sequence[Version], limit: int, opened: OpenedState, kv: KeyValue | None
+) -> Child:
+    """Below a list that is cut: the total, and a link to a longer list or to the next page."""
+    texts = visit.texts
+    if len(versions) <= limit:
+        return None
+    if limit < VERSIONS_MAX:
+        text, target = texts("ui.key.more-versions"), _same_page(visit, opened, versions=VERSIONS_MAX)
+    else:
+        text, target = texts("ui.key.older-versions"), _same_page(visit, opened, until=versions[limit - 1].revision - 1)
+    # Each version has its number, counted from the creation of the key.
+    total = max(candidate.version for candidate in (kv, *(version.kv for version in versions)) if candidate)
+    summary = tag("span", texts("ui.key.shown", count=limit, total=grouped(total)), class_="sub")
+    if total <= limit:
+        summary = tag("span", texts("ui.key.shown-of-more", count=limit), class_="sub")
+    return tag(
+        "nav", summary, tag("a", text, href=target, rel="next"), class_="steps", aria_label=texts("ui.more-rows")
     )
 
 
 def _version(
-    visit: Visit, key: bytes, version: Version, older: Version | None, *, at: str, is_here: bool, may_go_back: bool
+    visit: Visit,
+    key: bytes,
+    version: Version,
+    older: Version | None,
+    *,
+    at: str,
+    is_selected: bool,
+    may_roll_back: bool,
 ) -> Markup:
     texts = visit.texts
     name = tag("span", texts("ui.revision", revision=grouped(version.revision)))
     when = day_and_time(datetime.fromtimestamp(version.time_ms / 1000, UTC)) if version.time_ms else None
     if version.kv is None:
-        return tag("li", name, when, tag("span", texts("past.is-deleted"), class_="badge bad"))
+        return tag(
+            "li", name, when, tag("span", texts("past.is-deleted"), class_="badge bad"), data_id=version.revision
+        )
     return tag(
         "li",
-        tag("a", name, href=link("/key", key=key, at=at), aria_current="true" if is_here else None),
+        tag("a", name, href=link("/key", key=key, at=at), aria_current="true" if is_selected else None),
         when,
         tag("span", humanize_bytes(len(version.kv.value)), class_="sub"),
         _changed(visit, version.kv, older),
-        tag("a", texts("ui.put-back"), href=link("/rollback", key=key, to=at), class_="button")
-        if may_go_back
+        tag("a", texts("ui.roll-back-version"), href=link("/rollback", key=key, to=at), class_="button")
+        if may_roll_back
         else None,
+        data_id=version.revision,
     )
 
 
@@ -230,9 +289,7 @@ def _changed(visit: Visit, kv: KeyValue, older: Version | None) -> Child:
         return tag("span", texts("past.is-added"), class_="sub") if kv.version == 1 else None
     if older.kv.value == kv.value:
         return tag("span", texts("ui.key.same"), class_="sub")
-    diff = difference(older.kv.value, kv.value)
-    text = tag("p", texts("ui.key.long-difference")) if diff is None else diff
-    return tag("details", tag("summary", texts("ui.key.changed")), text)
+    return tag("details", tag("summary", texts("ui.key.changed")), difference(texts, older.kv.value, kv.value))
 
 
 # ---- download

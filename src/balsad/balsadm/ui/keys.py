@@ -5,22 +5,26 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.ui.layout import crumbs, grouped, notice, past, prefix_field, sub, table, time_field
 from balsad.balsadm.ui.listing import Entry, Listing
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, tag
+from balsad.balsadm.ui.pager import Pager
 from balsad.balsadm.ui.permitted import permitted
 from balsad.balsadm.ui.unconfirmed import unconfirmed_page
-from balsad.balsadm.ui.visit import SOON_S, Opened, Page, Visit
+from balsad.balsadm.ui.visit import LOADING_REFRESH_S, OpenedState, Page, Visit
 from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import PermissionDeniedError, RequestError
 
 OLD_S: Final = 5
 MANY_KEYS: Final = 200_000
 """Above this, reading a backup is suggested, which puts no load on the cluster."""
-FOUND_MAX: Final = 200
+REFRESH_S: Final = 5
+REFRESHED_KEYS_MAX: Final = 10_000
+"""A longer list is read again only on request, to spare the cluster."""
 SIZES_FIRST: Final = 4
 SIZED_BYTES_MAX: Final = 2 << 20
 """etcd returns a size only with the value, so sizes are omitted once a list has cost this much."""
@@ -39,7 +43,7 @@ async def page(visit: Visit) -> Page:
         return await unconfirmed_page(visit, error, prefix, lambda opened: _browse(visit, prefix, opened))
 
 
-async def _browse(visit: Visit, prefix: bytes, opened: Opened | None) -> Page:
+async def _browse(visit: Visit, prefix: bytes, opened: OpenedState | None) -> Page:
     state = opened.state if opened else None
     since = visit.query.number("since")
     wanted = visit.query.data("find")
@@ -48,10 +52,13 @@ async def _browse(visit: Visit, prefix: bytes, opened: Opened | None) -> Page:
         wanted = prefix
         listing = await visit.visitor.listings.get(b"", state, since)
     body = await (_search(visit, listing, wanted, opened) if wanted else _level(visit, listing, prefix, opened))
-    is_whole = listing.covers(b"" if wanted else prefix)
-    return await _framed(
-        visit, wanted or prefix, opened.when if opened else "", body, opened=opened, renew_s=0 if is_whole else SOON_S
-    )
+    when = opened.when if opened else ""
+    refresh_s = REFRESH_S if not when and listing.total <= REFRESHED_KEYS_MAX else 0
+    if not listing.covers(b"" if wanted else prefix):
+        refresh_s = LOADING_REFRESH_S
+    page = await _framed(visit, wanted or prefix, when, body, opened=opened, refresh_s=refresh_s)
+    page.read_at = datetime.fromtimestamp(listing.started_at, UTC)
+    return page
 
 
 async def _framed(
@@ -60,9 +67,9 @@ async def _framed(
     when: str,
     body: Child,
     *,
-    opened: Opened | None = None,
+    opened: OpenedState | None = None,
     refused: str = "",
-    renew_s: int = 0,
+    refresh_s: int = 0,
 ) -> Page:
     texts = visit.texts
     form = tag(
@@ -79,13 +86,13 @@ async def _framed(
         past(visit, opened, "/keys", prefix=visit.query.data("prefix")),
         body,
     )
-    return Page(plain(prefix) or texts("ui.tab.keys"), whole, renew_s=renew_s)
+    return Page(plain(prefix) or texts("ui.tab.keys"), whole, refresh_s=refresh_s)
 
 
 # ---- a level of the tree
 
 
-async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: Opened | None) -> Markup:
+async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: OpenedState | None) -> Markup:
     texts, when = visit.texts, opened.when if opened else ""
     level = listing.level(prefix, visit.query.data("from"))
     if not prefix and len(level.entries) == 1 and level.entries[0].count and listing.covers(prefix):
@@ -94,16 +101,16 @@ async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: Opened |
         level = listing.level(prefix)
     sizes = await _sizes(listing, [entry.name for entry in level.entries if not entry.count])
     rows = [_row(prefix, entry, when, sizes) for entry in level.entries]
-    is_whole = listing.covers(prefix)
+    is_complete = listing.covers(prefix)
     facts = {"count": grouped(listing.count(prefix)), "revision": grouped(listing.state.revision)}
-    summary = texts(f"ui.keys.{'count' if is_whole else 'so-far'}", **facts)
+    summary = texts(f"ui.keys.{'count' if is_complete else 'so-far'}", **facts)
     return join(
         crumbs(visit, prefix, when),
-        sub(summary, " ", _again(visit, listing), " ", _search_link(visit, prefix, when)),
+        sub(summary, " ", _refresh_link(visit, listing), " ", _search_link(visit, prefix, when)),
         _progress(visit, listing, prefix),
-        _table(visit, rows) if rows else notice(texts("ui.keys.none")) if is_whole else None,
+        _table(visit, rows) if rows else notice(texts("ui.keys.none")) if is_complete else None,
         _pages(visit, prefix, when, level.before, level.after),
-        _put_back(visit, prefix, when) if when else None,
+        _rollback_link(visit, prefix, when) if when else None,
     )
 
 
@@ -131,21 +138,22 @@ async def _sizes(listing: Listing, names: Sequence[bytes]) -> dict[bytes, int]:
 
 
 def _row(prefix: bytes, entry: Entry, when: str, sizes: dict[bytes, int]) -> list[Child]:
-    name = key_text(entry.name[len(prefix) :] or entry.name)
+    directory = prefix[: prefix.rfind(b"/") + 1]
+    name = key_text(entry.name.removeprefix(directory) or entry.name)
     if entry.count:
-        there = link("/keys", prefix=entry.name, at=when)
-        return [tag("a", name, href=there, class_="folder"), grouped(entry.count), "", ""]
+        target = link("/keys", prefix=entry.name, at=when)
+        return [tag("a", name, href=target, class_="directory"), grouped(entry.count), "", ""]
     size = humanize_bytes(sizes[entry.name]) if entry.name in sizes else ""
     return [tag("a", name, href=link("/key", key=entry.name, at=when)), "", size, grouped(entry.revision)]
 
 
-def _again(visit: Visit, listing: Listing) -> Child:
+def _refresh_link(visit: Visit, listing: Listing) -> Child:
     """A link to read the list again, which may be some minutes old."""
     now = int(time.time())
-    if not listing.is_present or not listing.is_whole or now - listing.begun < OLD_S:
+    if not listing.is_present or not listing.is_complete or now - listing.started_at < OLD_S:
         return None
-    there = link("/keys", prefix=visit.query.data("prefix"), since=now)
-    return tag("a", visit.texts("ui.keys.again"), href=there)
+    target = link("/keys", prefix=visit.query.data("prefix"), since=now)
+    return tag("a", visit.texts("ui.keys.refresh"), href=target)
 
 
 def _progress(visit: Visit, listing: Listing, prefix: bytes) -> Child:
@@ -173,11 +181,11 @@ def _pages(visit: Visit, prefix: bytes, when: str, before: bytes | None, after: 
     return tag("nav", links, class_="steps", aria_label=visit.texts("ui.more-keys"))
 
 
-def _put_back(visit: Visit, prefix: bytes, when: str) -> Child:
+def _rollback_link(visit: Visit, prefix: bytes, when: str) -> Child:
     if not visit.may_change:
         return None
     to = link("/rollback", prefix=prefix, to=when)
-    text = visit.texts("ui.put-all-back", prefix=plain(prefix) or "-")
+    text = visit.texts("ui.roll-back-prefix", prefix=plain(prefix)) if prefix else visit.texts("ui.roll-back-all")
     return tag("p", tag("a", text, href=to, class_="button"))
 
 
@@ -191,15 +199,15 @@ def _search_link(visit: Visit, prefix: bytes, when: str) -> Child:
     return tag("a", visit.texts("ui.keys.search", text=plain(prefix)), href=link("/keys", find=prefix, at=when))
 
 
-async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: Opened | None) -> Markup:
+async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: OpenedState | None) -> Markup:
     texts, when = visit.texts, opened.when if opened else ""
-    matches = await asyncio.to_thread(listing.search, wanted, FOUND_MAX)
+    pager = Pager.of(visit)
+    matches = await asyncio.to_thread(listing.search, wanted, pager.start, pager.end)
     sizes = await _sizes(listing, [entry.name for entry in matches.entries])
     rows = [_row(b"", entry, when, sizes) for entry in matches.entries]
-    more = matches.count - len(rows)
     return join(
         sub(texts("ui.keys.found", text=plain(wanted), count=grouped(matches.count))),
         _progress(visit, listing, b""),
         _table(visit, rows) if rows else None,
-        sub(texts("ui.changes.more", count=grouped(more))) if more > 0 else None,
+        pager.links(matches.count, at=when),
     )

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
+from itertools import chain, repeat
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.history.file import FileState
 from balsad.balsadm.output.faults import advised_sentences, fault_sentences, finding_from_json
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
-from balsad.balsadm.ui.visit import SOON_S, Checked, Opened, Page, Visit
+from balsad.balsadm.ui.visit import LOADING_REFRESH_S, CheckResults, OpenedState, Page, Visit, split_point
 
 POLICY: Final = (
     "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
@@ -29,13 +31,13 @@ HEADERS: Final = {
 }
 
 
-def whole(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], user: str = "") -> bytes:
-    time = clock(datetime.now(UTC))
+def document(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], user: str = "") -> bytes:
+    time = clock(page.read_at or datetime.now(UTC))
     named = [("/" if tab == "overview" else f"/{tab}", texts(f"ui.tab.{tab}")) for tab in tabs]
     here = "/keys" if path in ("/key", "/rollback", "/edit") else path
     links = [tag("a", text, href=to, aria_current="page" if to == here else None) for to, text in named]
     leave = tag(
-        "form", tag("span", user), tag("button", texts("ui.leave")), method="post", action="/leave", class_="who"
+        "form", tag("span", user), tag("button", texts("ui.log-out")), method="post", action="/leave", class_="who"
     )
     head = tag(
         "head",
@@ -46,7 +48,9 @@ def whole(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], 
         tag("link", rel="icon", href="/icon.svg"),
         tag("link", rel="stylesheet", href="/style.css"),
         tag("script", src="/page.js", defer=True),
-        tag("noscript", tag("meta", http_equiv="refresh", content=SOON_S)) if page.renew_s == SOON_S else None,
+        tag("noscript", tag("meta", http_equiv="refresh", content=LOADING_REFRESH_S))
+        if page.refresh_s == LOADING_REFRESH_S
+        else None,
     )
     body = tag(
         "body",
@@ -61,7 +65,7 @@ def whole(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], 
             *("main", page.body, tag("footer", texts("ui.as-of", time=time, zone=zone()))),
             id="main",
             tabindex="-1",
-            data_renew=page.renew_s or None,
+            data_refresh=page.refresh_s or None,
             data_status=page.status,
             data_lost=texts("ui.lost", time=time),
         ),
@@ -69,8 +73,8 @@ def whole(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], 
     return b"<!doctype html>" + tag("html", head, body, lang=texts.language).encode()
 
 
-def titled(title: str, *body: Child, renew_s: int = 0, status: int = 200) -> Page:
-    return Page(title, join(tag("h1", title), *body), renew_s=renew_s, status=status)
+def titled(title: str, *body: Child, refresh_s: int = 0, status: int = 200, read_at: datetime | None = None) -> Page:
+    return Page(title, join(tag("h1", title), *body), refresh_s=refresh_s, status=status, read_at=read_at)
 
 
 def key_head(visit: Visit, key: bytes, when: str = "") -> Markup:
@@ -96,8 +100,10 @@ def heading(texts: Texts, column: str) -> str:
     return text[:1].upper() + text[1:]
 
 
-def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]], label: str) -> Markup:
-    """A table with a header row; `columns` are the text IDs of the headings."""
+def table(
+    texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]], label: str, ids: Iterable[int] = ()
+) -> Markup:
+    """A table with a header row; `columns` are the text IDs of the headings. `ids` identify rows across refreshes."""
     kinds = [_COLUMNS.get(column) for column in columns]
     names = [heading(texts, column) for column in columns]
     # On a phone, a row with a key is stacked: the key on a line of its own, and labeled cells below it.
@@ -110,8 +116,9 @@ def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
                 tag("td", cell, data_label=name, class_=kind)
                 for cell, name, kind in zip(row, labels, kinds, strict=True)
             ],
+            data_id=row_id,
         )
-        for row in rows
+        for row, row_id in zip(rows, chain(ids, repeat(None)), strict=False)
     ]
     head = tag("tr", [tag("th", name, scope="col", class_=kind) for name, kind in zip(names, kinds, strict=True)])
     # A table that is wider than a phone scrolls within its own frame, also by keyboard.
@@ -119,7 +126,7 @@ def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
     return tag("div", whole_table, class_="wide", role="region", aria_label=label, tabindex="0")
 
 
-def finding_items(texts: Texts, checked: Checked) -> list[Markup]:
+def finding_items(texts: Texts, checked: CheckResults) -> list[Markup]:
     """The findings, worst first. Members with the same fault share an item, as in `balsadm doctor`."""
     order = {"error": 0, "warning": 1}
     causes = [finding_from_json(fields, checked.symptoms) for fields in checked.findings]
@@ -139,6 +146,7 @@ def _finding_item(texts: Texts, group: Sequence[Finding], text: str) -> Markup:
         [tag("code", remedy) for remedy in dict.fromkeys(str(finding.remedy) for finding in group) if remedy],
         [tag("p", sentence(remark), class_="otherwise") for remark in remarks],
         class_=f"finding {severity}",
+        data_id=first.id,
     )
 
 
@@ -162,8 +170,10 @@ def field(
         autocomplete="off",
         aria_invalid="true" if refused else None,
     )
-    why = tag("strong", sentence(refused), class_="refused", role="alert") if refused else None
-    return tag("label", tag("span", label), entry, why, class_=f"{class_} {'wrong' if refused else ''}".strip() or None)
+    error = tag("strong", sentence(refused), class_="refused", role="alert") if refused else None
+    return tag(
+        "label", tag("span", label), entry, error, class_=f"{class_} {'wrong' if refused else ''}".strip() or None
+    )
 
 
 async def time_field(visit: Visit, label: str, name: str, value: str, refused: str = "", none: str = "") -> Markup:
@@ -171,23 +181,24 @@ async def time_field(visit: Visit, label: str, name: str, value: str, refused: s
     examples = ["48211907"]
     if visit.source is not None:
         try:
-            kept = await visit.source.backups()
+            listing = await visit.source.backups()
         except Problem:
-            kept = None
-        if kept is not None and kept.backups:
+            listing = None
+        if listing is not None and listing.backups:
             examples = ["2h", "48211907", "backup:latest"]
     hint = ", ".join([none or "now", *examples])
     return field(visit.texts(label), name, value, hint=hint, refused=refused, class_="time")
 
 
-def past(visit: Visit, opened: Opened | None, path: str, **places: bytes) -> Child:
+def past(visit: Visit, opened: OpenedState | None, path: str, **parameters: bytes) -> Child:
     """A banner above an earlier state, with a link to the present."""
     if opened is None or not opened.when:
         return None
     texts, revision = visit.texts, grouped(opened.state.revision)
-    source, _, name = opened.when.partition("@")[0].partition(":")
-    if source == "backup":
-        summary = texts("ui.past.backup", time=backup_time(name), revision=revision)
+    source, _, name = split_point(opened.when)[0].partition(":")
+    time_s = opened.state.time_s if isinstance(opened.state, FileState) else None
+    if source == "backup" and time_s is not None:
+        summary = texts("ui.past.backup", time=exact_time(time_s), revision=revision)
     elif source == "file" and name:
         summary = texts("ui.past.file", path=name, revision=revision)
     else:
@@ -197,13 +208,13 @@ def past(visit: Visit, opened: Opened | None, path: str, **places: bytes) -> Chi
         tag("strong", summary),
         [f" {note.written(texts)}" for note in opened.notes],
         " ",
-        tag("a", texts("ui.past.back"), href=link(path, **places)),
+        tag("a", texts("ui.past.back"), href=link(path, **parameters)),
         class_="notice past",
         role="status",
     )
 
 
-def findings(texts: Texts, checked: Checked, shown: int | None = None) -> Child:
+def findings(texts: Texts, checked: CheckResults, shown: int | None = None) -> Child:
     """The findings, worst first, and the sources that could not be read."""
     listed = finding_items(texts, checked)[:shown]
     return join(
@@ -240,12 +251,8 @@ def zone() -> str:
     return "UTC" if offset == "+0000" else f"UTC{offset[:3]}:{offset[3:5]}"
 
 
-def backup_time(name: str) -> str:
-    """The time of a backup, from its name, which is in UTC."""
-    try:
-        return day_and_time(datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC))
-    except ValueError:
-        return name
+def exact_time(time_s: float) -> str:
+    return f"{datetime.fromtimestamp(time_s, UTC).astimezone():%Y-%m-%d %H:%M:%S}"
 
 
 def prefix_field(texts: Texts, prefix: bytes, hint: str = "") -> Markup:
@@ -257,7 +264,7 @@ def prefix_field(texts: Texts, prefix: bytes, hint: str = "") -> Markup:
 
 def choice(options: Iterable[tuple[str, str, bool]], label: str) -> Markup:
     """Links, one of them the current page: (text, address, is current)."""
-    links = [tag("a", text, href=to, aria_current="true" if is_it else None) for text, to, is_it in options]
+    links = [tag("a", text, href=to, aria_current="true" if is_current else None) for text, to, is_current in options]
     return tag("nav", links, class_="choice", aria_label=label)
 
 
@@ -271,6 +278,10 @@ def crumbs(visit: Visit, prefix: bytes, at: str) -> Markup:
     if start < len(prefix):
         parts += [tag("span", key_text(prefix[start:]))]
     return tag("nav", parts, class_="crumbs", aria_label=visit.texts("ui.keys.where"))
+
+
+def warnings(texts: Texts, notes: Iterable[Note]) -> list[Markup]:
+    return [notice(text, "warn") for text in dict.fromkeys(note.written(texts) for note in notes)]
 
 
 def notice(text: Child, kind: str = "") -> Markup:

@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State
 from balsad.client import Client, prefix_end
@@ -33,9 +34,9 @@ FIRST_KEYS: Final = 4000
 GROWTH: Final = 5
 """The first keys should appear quickly; after that, the server should count the range as seldom as possible."""
 PAGE_ENTRIES: Final = 100
-PATIENCE_S: Final = 1.0
+WAIT_S: Final = 1.0
+"""How long a page waits for the whole list. It waits up to ATTEMPTS times as long for the first keys."""
 ATTEMPTS: Final = 5
-"""How long a page waits for the first keys."""
 CALL_S: Final = 60.0
 RESPONSE_S: Final = 5.0
 
@@ -45,7 +46,7 @@ class ReadRate:
     """The number of keys in a request, and the pause after it, as a multiple of its duration."""
 
     page_keys: int
-    rest: float = 0.0
+    pause_factor: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,7 @@ class Level:
 
 @dataclass(frozen=True, slots=True)
 class Matches:
-    """The first keys with a word in their name, and how many there are."""
+    """A page of the keys with a word in their name, and how many there are."""
 
     entries: Sequence[Entry]
     count: int
@@ -81,7 +82,7 @@ class Listing:
         self.prefix = prefix
         self.state = state
         self.is_present = is_present
-        self.begun = time.time()
+        self.started_at = time.time()
         self.took_s = 0.0
         self.used = time.monotonic()
         self.keys: list[bytes] = []
@@ -90,7 +91,7 @@ class Listing:
         self.reading: asyncio.Future[None] | None = None
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         return self.reading is not None and self.reading.done()
 
     def covers(self, prefix: bytes) -> bool:
@@ -98,15 +99,17 @@ class Listing:
         if not prefix.startswith(self.prefix):
             return False
         end = prefix_end(prefix) if prefix else b"\0"
-        return self.is_whole or (end != b"\0" and bool(self.keys) and self.keys[-1] >= end)
+        return self.is_complete or (end != b"\0" and bool(self.keys) and self.keys[-1] >= end)
 
     def is_fresh(self, since: float) -> bool:
         """Whether the list is new enough to show the present, and was not started before `since`."""
-        return self.begun >= since and (not self.is_whole or time.time() - self.begun < self.took_s * (1 + AGE_FACTOR))
+        return self.started_at >= since and (
+            not self.is_complete or time.time() - self.started_at < self.took_s * (1 + AGE_FACTOR)
+        )
 
     async def read(self, client: Client, rate: ReadRate) -> None:
         await self._read(client, rate)
-        self.took_s = time.time() - self.begun
+        self.took_s = time.time() - self.started_at
 
     async def _read(self, client: Client, rate: ReadRate) -> None:
         if not isinstance(self.state, LiveState):
@@ -128,8 +131,8 @@ class Listing:
                 return
             start = page.kvs[-1].key + b"\0"
             size = min(GROWTH * size, rate.page_keys)
-            if rate.rest:
-                await asyncio.sleep(rate.rest * (time.monotonic() - started))
+            if rate.pause_factor:
+                await asyncio.sleep(rate.pause_factor * (time.monotonic() - started))
 
     # ---- one level of the tree
 
@@ -151,12 +154,12 @@ class Listing:
             at = end
         return Level(entries, before, self.keys[at] if at < last else None)
 
-    def search(self, word: bytes, limit: int) -> Matches:
+    def search(self, word: bytes, start: int, end: int) -> Matches:
         """The keys whose names contain a word, ignoring case."""
         wanted = word.lower()
         keys, revisions = self.keys, self.revisions  # they may still grow
         indexes = [at for at in range(len(revisions)) if wanted in keys[at].lower()]
-        return Matches([Entry(keys[at], 0, revisions[at]) for at in indexes[:limit]], len(indexes))
+        return Matches([Entry(keys[at], 0, revisions[at]) for at in indexes[start:end]], len(indexes))
 
     def count(self, prefix: bytes) -> int:
         first = bisect_left(self.keys, prefix)
@@ -210,7 +213,7 @@ class Listings:
         It may still be loading.
         Raises RequestError, Problem.
         """
-        self._forget()
+        self._evict_idle()
         fitting = [listing for listing in self._lists if self._fits(listing, state, since)]
         listing = next((listing for listing in fitting if listing.covers(prefix)), None)
         if listing is None:
@@ -220,8 +223,8 @@ class Listings:
         assert listing.reading is not None
         for _ in range(ATTEMPTS):
             if not listing.covers(prefix):
-                await asyncio.wait([listing.reading], timeout=PATIENCE_S)
-            if listing.keys or listing.is_whole:
+                await asyncio.wait([listing.reading], timeout=WAIT_S)
+            if listing.keys or listing.is_complete:
                 break
         if listing.reading.done() and listing.reading.exception() is not None:
             self._lists.remove(listing)
@@ -236,20 +239,21 @@ class Listings:
         self._lists.clear()
 
     async def _begin(self, prefix: bytes, state: State | None) -> Listing:
-        of = state or await present(self._client, prefix)
-        listing = Listing(prefix, of, is_present=state is None)
+        listing = Listing(prefix, state or await present(self._client, prefix), is_present=state is None)
         listing.reading = asyncio.ensure_future(listing.read(self._client, self._rate))
         self._lists = [*self._lists[1 - LISTS_MAX :], listing]
-        asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)
+        asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)
         return listing
 
     @staticmethod
     def _fits(listing: Listing, state: State | None, since: float) -> bool:
         if state is None:
             return listing.is_present and listing.is_fresh(since)
+        if isinstance(state, FileState):
+            return listing.state is state  # the same path may be another file by now
         return (listing.state.source, listing.state.revision) == (state.source, state.revision)
 
-    def _forget(self) -> None:
+    def _evict_idle(self) -> None:
         """Remove lists that were not used for a while: a million keys take 100 MB."""
         before = time.monotonic() - IDLE_S
         for listing in [listing for listing in self._lists if listing.used < before]:
@@ -257,4 +261,4 @@ class Listings:
             if listing.reading is not None:
                 listing.reading.cancel()
         if self._lists:
-            asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)
+            asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)

@@ -17,7 +17,7 @@ from balsad.balsadm.output.terminal import escape
 
 Child = Union[str, int, None, "Iterable[Child]"]
 _VOID: Final = frozenset(("br", "col", "hr", "img", "input", "link", "meta"))
-_KEPT: Final = "\n\t"
+_NOT_ESCAPED: Final = "\n\t"
 
 
 class Markup(str):
@@ -68,13 +68,13 @@ def plain(data: bytes) -> str:
 
 def _pieces(data: bytes) -> Iterator[tuple[str, bool]]:
     """Parts of the text, and whether each is an escaped character."""
-    for is_code, chars in groupby(data.decode("utf-8", "surrogateescape"), _is_unseen):
+    for is_code, chars in groupby(data.decode("utf-8", "surrogateescape"), _is_invisible):
         text = "".join(chars)
         yield "".join(map(escape, text)) if is_code else text, is_code
 
 
-def _is_unseen(char: str) -> bool:
-    return not char.isprintable() and char not in _KEPT
+def _is_invisible(char: str) -> bool:
+    return not char.isprintable() and char not in _NOT_ESCAPED
 
 
 def sentence(text: str) -> Markup:
@@ -87,10 +87,11 @@ def key_text(key: bytes) -> Markup:
     return tag("bdi", Markup(shown(key).replace("\n", "\\n").replace("\t", "\\t")), class_="key")
 
 
-def link(path: str, /, **places: bytes | str | int) -> str:
+def link(path: str, /, **parameters: bytes | str | int) -> str:
     """The URL of a page, without empty parameters."""
     named = [
-        (name.rstrip("_"), value if isinstance(value, bytes) else str(value).encode()) for name, value in places.items()
+        (name.rstrip("_"), value if isinstance(value, bytes) else str(value).encode())
+        for name, value in parameters.items()
     ]
     query = "&".join(f"{name}={quote_from_bytes(value, safe='/:')}" for name, value in named if value)
     return f"{path}?{query}" if query else path
@@ -101,21 +102,26 @@ class Query:
 
     def __init__(self, text: str) -> None:
         pairs = (pair.partition("=") for pair in text.split("&") if pair)
-        self._places = {name: unquote_to_bytes(value.replace("+", " ")) for name, _, value in pairs}
+        self._parameters = {name: unquote_to_bytes(value.replace("+", " ")) for name, _, value in pairs}
+
+    @property
+    def parameters(self) -> dict[str, bytes | str | int]:
+        """All of them, for a link to a variant of the same page."""
+        return {name: value for name, value in self._parameters.items() if name.replace("-", "").isalpha()}
 
     def data(self, name: str) -> bytes:
         """A key. A form sends `NAME-hex`, as browsers change line ends and invalid UTF-8."""
         try:
-            return self._places.get(name) or bytes.fromhex(self.text(f"{name}-hex"))
+            return self._parameters.get(name) or bytes.fromhex(self.text(f"{name}-hex"))
         except ValueError:
             return b""
 
     def raw(self, name: str) -> bytes:
         """A field's bytes as they were sent."""
-        return self._places.get(name, b"")
+        return self._parameters.get(name, b"")
 
     def text(self, name: str) -> str:
-        return self._places.get(name, b"").decode(errors="replace").strip()
+        return self._parameters.get(name, b"").decode(errors="replace").strip()
 
     def number(self, name: str) -> int:
         """A field's number; 0 if it is not one."""

@@ -19,12 +19,12 @@ from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.layout import card, clock, day_and_time, finding_items, findings, grouped, notice, sub, table
 from balsad.balsadm.ui.markup import Child, Markup, join, sentence, tag
-from balsad.balsadm.ui.visit import SOON_S, Checked, Page, Visit
+from balsad.balsadm.ui.visit import LOADING_REFRESH_S, CheckResults, Page, Visit
 from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import PermissionDeniedError, RequestError
 
 CALL_S: Final = 3.0
-RENEW_S: Final = 5
+REFRESH_S: Final = 3
 FINDINGS_SHOWN: Final = 3
 _LACKS_MEMBERS: Final = ("members-missing", "rebuild-unfinished")
 KINDS: Final[Mapping[str, str]] = {
@@ -59,27 +59,27 @@ async def page(visit: Visit) -> Page:
         _members(visit, members, checked),
     )
     is_complete = visit.source is None or checked is not None
-    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if is_complete else SOON_S)
+    return Page(texts("ui.tab.overview"), body, refresh_s=REFRESH_S if is_complete else LOADING_REFRESH_S)
 
 
 async def _outage_page(visit: Visit, error: RequestError) -> Page:
     """The page when no member responds: the last known members, the backups, and the next steps."""
     texts, visitor = visit.texts, visit.visitor
-    problem = problem_of_call(error, visitor.client.endpoints, visitor.asks_as)
+    problem = problem_of_call(error, visitor.client.endpoints, visitor.etcd_user)
     if not isinstance(problem, Unreachable | NoResponse):
         raise error
     checked = None if visit.source is None else await visit.source.findings("silent")
     since = texts("ui.silent.since", time=visitor.seen_at) if visitor.seen_at else texts("ui.silent.never")
-    why = None if checked is not None and checked.findings else texts(f"problem.{problem.id}", **problem.facts)
+    reason = None if checked is not None and checked.findings else texts(f"problem.{problem.id}", **problem.facts)
     body = join(
         _title("bad", texts("ui.silent")),
         sub(sentence(since)),
-        notice(why, "bad") if why else None,
+        notice(reason, "bad") if reason else None,
         _findings(visit, checked),
         tag("div", await _backup_card(visit, checked), class_="cards") if visit.source is not None else None,
         _last_known_members(visit),
     )
-    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if checked is not None else SOON_S)
+    return Page(texts("ui.tab.overview"), body, refresh_s=REFRESH_S if checked is not None else LOADING_REFRESH_S)
 
 
 def _last_known_members(visit: Visit) -> Markup:
@@ -99,12 +99,12 @@ def _title(kind: str, text: str) -> Markup:
     return tag("h1", tag("span", class_=f"dot {kind}", aria_hidden="true"), text)
 
 
-def _findings(visit: Visit, checked: Checked | None) -> Child:
+def _findings(visit: Visit, checked: CheckResults | None) -> Child:
     texts = visit.texts
     if visit.source is None:
         return None
     if checked is None:
-        return sub(texts("ui.findings.looking"))
+        return sub(texts("ui.findings.loading"))
     more = len(finding_items(texts, checked)) - FINDINGS_SHOWN
     unread = ", ".join(dict.fromkeys(texts(f"source.{source}") for source, _, _ in checked.unread))
     return join(
@@ -118,7 +118,7 @@ def _findings(visit: Visit, checked: Checked | None) -> Child:
 
 
 async def _cards(
-    visit: Visit, members: list[MemberStatus], checked: Checked | None, *, has_leader: bool
+    visit: Visit, members: list[MemberStatus], checked: CheckResults | None, *, has_leader: bool
 ) -> list[Markup]:
     texts = visit.texts
     cards = [] if visit.source is None else [await _backup_card(visit, checked)]
@@ -168,7 +168,7 @@ def _bar(share: float, kind: str) -> Markup:
     return tag("svg", tag("rect", width="100%", height="100%", rx="3"), filled, class_="bar", aria_hidden="true")
 
 
-async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
+async def _backup_card(visit: Visit, checked: CheckResults | None) -> Markup:
     texts = visit.texts
     title = texts("ui.card.backup")
     assert visit.source is not None
@@ -190,7 +190,7 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 # ---- members
 
 
-def _members(visit: Visit, members: Sequence[MemberStatus], checked: Checked | None) -> Markup:
+def _members(visit: Visit, members: Sequence[MemberStatus], checked: CheckResults | None) -> Markup:
     found = () if checked is None else (*checked.findings, *checked.symptoms)
     crashing = {finding["about"] for finding in found if finding["facts"].get("state") == "crash-loop"}
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")

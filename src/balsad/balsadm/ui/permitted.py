@@ -14,7 +14,7 @@ CALL_S = 5.0
 
 async def permitted(visit: Visit, error: PermissionDeniedError, path: str) -> Markup:
     """The refusal, with links to the keys that the user may read."""
-    texts, user = visit.texts, visit.visitor.asks_as
+    texts, user = visit.texts, visit.visitor.etcd_user
     try:
         ranges = await _ranges(visit, user) if user else []
     except RequestError:

@@ -21,19 +21,19 @@ from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.verified_state import VerifiedState, verified
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_findings
-from balsad.balsadm.operations.rollback import Rollback
+from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.message import COMMAND_INDENT, terminal_form
-from balsad.balsadm.ui.layout import field, grouped, notice, sub, table, titled
+from balsad.balsadm.ui.editor import conflict_page, failure_page
+from balsad.balsadm.ui.layout import field, grouped, notice, sub, table, titled, warnings
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, key_text, link, plain, sentence, tag
+from balsad.balsadm.ui.pager import Pager
 from balsad.balsadm.ui.values import difference
 from balsad.balsadm.ui.visit import Page, Visit
-from balsad.balsadm.ui.visitor import Shown
+from balsad.balsadm.ui.visitor import Preview
 from balsad.client import Client
 from balsad.errors import RequestError
 
-SHOWN_MAX: Final = 200
-COMPARED_MAX: Final = 50
 PRESENT_BYTES_MAX: Final = 4 << 20
 
 
@@ -42,18 +42,36 @@ async def page(visit: Visit) -> Page:
     if not visit.may_change:
         raise Problem("ui-read-only", code=REFUSED)
     try:
-        return await (_write(visit) if visit.is_post else _plan(visit))
+        if visit.is_post:
+            return await _confirm(visit)
+        if plan_id := visit.query.text("plan"):  # another page of the same plan
+            return await asyncio.to_thread(preview_page, visit, _require_preview(visit, plan_id), plan_id)
+        return await _plan(visit)
     except NoRoom as problem:
         return titled(visit.texts("ui.rollback.refused"), _problem(visit.texts, problem), status=400)
 
 
+def _require_preview(visit: Visit, plan_id: str) -> Preview:
+    preview = visit.visitor.plans.get(plan_id)
+    if preview is None or preview.plan is None:
+        raise Problem("ui-no-plan", code=REFUSED)
+    return preview
+
+
 class _PageRollback(Rollback):
-    """It remembers the values that would be replaced. Of a single object, it takes the version before a deletion."""
+    """A rollback that records the values it would replace. For one object, it takes the version before a deletion."""
 
     def __init__(
-        self, client: Client, source: VerifiedState, name: bytes, *, is_prefix: bool, until: VerifiedState | None
+        self,
+        client: Client,
+        source: VerifiedState,
+        name: bytes,
+        *,
+        is_prefix: bool,
+        undone: Undone,
+        until: VerifiedState | None,
     ) -> None:
-        super().__init__(client, source, name, is_prefix=is_prefix, until=until)
+        super().__init__(client, source, name, is_prefix=is_prefix, undone=undone, until=until)
         self.revision = self.old.revision
         self.notes: list[Note] = []
         self.present: dict[bytes, bytes] = {}
@@ -62,6 +80,9 @@ class _PageRollback(Rollback):
         size_bytes = 0
         earlier = None if self.is_prefix or self._until else await self._before_deletion()
         async for change in super().differences() if earlier is None else _single(earlier):
+            if not self.is_prefix and self._undone is Undone.DELETIONS:
+                intact = await self._before_deletion()
+                change = change if intact is None else Difference(change.key, intact.old, change.new)
             if change.new is not None and change.old is not None and size_bytes < PRESENT_BYTES_MAX:
                 self.present[change.key] = change.new.value
                 size_bytes += len(change.new.value)
@@ -91,52 +112,65 @@ async def _plan(visit: Visit) -> Page:
     name = key or visit.query.data("prefix")
     if not when:
         raise Problem("rollback-when", key=plain(name), quoted=quote(name))
-    until = await verified((await visit.visitor.open(until_point, name, visit.source)).state) if until_point else None
+    later = await visit.visitor.open(until_point, name, visit.source) if until_point else None
+    until = None if later is None else await verified(later.state)
     opened = await visit.visitor.open(when, name, visit.source)
 
     async def read_quota(member: MemberStatus) -> int | None:
         return await asyncio.to_thread(visit.visitor.read_quota, member)
 
-    selection = _PageRollback(visit.client, await verified(opened.state), name, is_prefix=not key, until=until)
+    undone = Undone.DELETIONS if visit.query.text("only") == "deleted" else Undone.ALL
+    source = await verified(opened.state)
+    selection = _PageRollback(visit.client, source, name, is_prefix=not key, undone=undone, until=until)
     keys = await OldKeys.plan(visit.client, selection, WriteOptions(), read_quota)
     notes = [*opened.notes, *selection.notes]
-    if kept := selection.written_since:
-        notes.append(Note("keys.written-since", {"count": len(kept), "keys": name_keys(kept)}))
+    if newer := selection.written_since:
+        notes.append(Note("keys.written-since", {"count": len(newer), "keys": name_keys(newer)}))
     if keys.objects.unchecked_count:
         notes.append(Note("objects.unchecked", {"count": keys.objects.unchecked_count}))
     findings = [*selection.hints, *keys.left_out, *keys.warnings]
-    shown = Shown(keys, name, not key, selection.revision, notes, findings, selection.present)
-    return await asyncio.to_thread(show, visit, shown)
+    preview = Preview(
+        plan=keys,
+        name=name,
+        is_prefix=not key,
+        to=selection.revision,
+        notes=notes,
+        findings=findings,
+        present=selection.present,
+        sources=[opened] if later is None else [opened, later],
+        url=link("/rollback", **visit.query.parameters),
+        undoes_deletion=undone is Undone.DELETIONS,
+    )
+    return await asyncio.to_thread(preview_page, visit, preview, visit.visitor.plans.add(preview))
 
 
-# ---- the plan
+# ---- the preview
 
 
-def show(visit: Visit, shown: Shown, refused: str = "") -> Page:
-    texts, plan = visit.texts, shown.plan
+def preview_page(visit: Visit, preview: Preview, plan_id: str, name_error: str = "") -> Page:
+    """What a plan would write, and the form that confirms it."""
+    texts, plan, pager = visit.texts, preview.plan, Pager.of(visit)
     title, summary = texts("ui.edit"), None
     kinds: dict[str, Sequence[bytes]] = {"changed": [plan.key]} if isinstance(plan, KeyWrite) else {}
     if isinstance(plan, OldKeys):
-        title = texts("ui.rollback.to", revision=grouped(shown.to))
+        title = texts(
+            "ui.rollback.undo-deletion" if preview.undoes_deletion else "ui.rollback.to", revision=grouped(preview.to)
+        )
         kinds = {"missing": plan.missing, "changed": plan.changed, "deleted": plan.deleted}
         missing, changed, added = (grouped(len(keys)) for keys in kinds.values())
-        facts = {"prefix": plain(shown.name) or "-", "missing": missing, "changed": changed, "added": added}
-        summary = sub(texts("restore.difference", **facts))
+        prefix = plain(preview.name) or texts("ui.keys.all")
+        summary = sub(texts("restore.difference", prefix=prefix, missing=missing, changed=changed, added=added))
     steps = [(key, kind) for kind, keys in kinds.items() for key in keys]
-    more = len(steps) - SHOWN_MAX
-    rows = [
-        _row(visit, shown, key, kind, is_compared=at < COMPARED_MAX, is_open=len(steps) == 1)
-        for at, (key, kind) in enumerate(steps[:SHOWN_MAX])
-    ]
+    rows = [_row(visit, preview, key, kind, is_open=len(steps) == 1) for key, kind in pager.select(steps)]
     nothing = texts("keys.none" if isinstance(plan, OldKeys) and plan.left_out else "restore.nothing")
     return titled(
         title,
         summary,
-        [notice(note.written(texts), "warn") for note in shown.notes],
-        _findings(texts, shown.findings),
-        _confirmation_form(visit, shown, refused) if steps else notice(nothing),
+        warnings(texts, preview.notes),
+        _findings(texts, preview.findings),
+        _confirmation_form(visit, preview, plan_id, name_error) if steps else notice(nothing),
         table(texts, ("key", "what"), rows, texts("ui.plan")) if rows else None,
-        sub(texts("restore.more", count=grouped(more))) if more > 0 else None,
+        pager.links(len(steps), plan=plan_id),
     )
 
 
@@ -160,19 +194,21 @@ def _problem(texts: Texts, problem: Problem) -> Markup:
     return tag("p", parts[:-1], class_="notice bad", role="alert")
 
 
-def _row(visit: Visit, shown: Shown, key: bytes, kind: str, *, is_compared: bool, is_open: bool) -> list[Child]:
-    texts, plan = visit.texts, shown.plan
-    what: Child = texts(f"restore.is-{kind}" if isinstance(plan, OldKeys) else "ui.edit.new")
-    if plan is not None and kind == "changed" and is_compared and key in shown.present:
-        diff = difference(shown.present[key], plan.new_value(key) if isinstance(plan, OldKeys) else plan.value)
-        if diff is not None:
-            what = tag("details", tag("summary", what), diff, open=is_open)
-    return [key_text(key), what]
+def _row(visit: Visit, preview: Preview, key: bytes, kind: str, *, is_open: bool) -> list[Child]:
+    texts, plan = visit.texts, preview.plan
+    action: Child = texts(f"restore.is-{kind}" if isinstance(plan, OldKeys) else "ui.edit.new")
+    if plan is not None and kind == "changed":
+        if key in preview.present:
+            new_value = plan.new_value(key) if isinstance(plan, OldKeys) else plan.value
+            details = difference(texts, preview.present[key], new_value)
+        else:
+            details = notice(texts("ui.rollback.not-compared"))
+        action = tag("details", tag("summary", action), details, open=is_open)
+    return [key_text(key), action]
 
 
-def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
-    texts, plan = visit.texts, shown.plan
-    plan_id = visit.form.text("plan") if refused else visit.visitor.plans.keep(shown)
+def _confirmation_form(visit: Visit, preview: Preview, plan_id: str, name_error: str) -> Markup:
+    texts, plan = visit.texts, preview.plan
     puts, deletes, parts = 1, 0, 1
     if isinstance(plan, OldKeys):
         puts, deletes, parts = len(plan.missing) + len(plan.changed), len(plan.deleted), plan.transaction_count
@@ -184,7 +220,7 @@ def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
         tag(
             "form",
             hidden("plan", plan_id),
-            field(texts("plan.type-name", name=visit.title), "name", "", refused=refused, class_="grow"),
+            field(texts("plan.type-name", name=visit.title), "name", "", refused=name_error, class_="grow"),
             tag("button", action, class_="danger" if deletes else "strong"),
             method="post",
             action="/rollback",
@@ -197,53 +233,89 @@ def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
 # ---- the result
 
 
-async def _write(visit: Visit) -> Page:
-    texts = visit.texts
-    plan_id = visit.form.text("plan")
-    shown = visit.visitor.plans.get(plan_id)
-    if shown is None or shown.plan is None:
-        raise Problem("ui-no-plan", code=REFUSED)
-    if visit.form.text("name") != visit.title:
-        return await asyncio.to_thread(show, visit, shown, texts("problem.other-name", name=visit.title))
-    visit.visitor.plans.drop(plan_id)
-    if visit.visitor.check_write_target is not None:
-        await asyncio.to_thread(visit.visitor.check_write_target)
+async def _confirm(visit: Visit) -> Page:
+    """Write a plan once. A repeated request, as from a double click, gets the result of the first."""
+    plans, plan_id = visit.visitor.plans, visit.form.text("plan")
+    result = plans.result(plan_id)
+    if result is None:
+        preview = _require_preview(visit, plan_id)
+        if visit.form.text("name") != visit.title:
+            name_error = visit.texts("problem.other-name", name=visit.title)
+            return await asyncio.to_thread(preview_page, visit, preview, plan_id, name_error)
+        result = asyncio.ensure_future(_write(visit, preview))
+        plans.confirm(plan_id, result)
+    return await result
+
+
+async def _write(visit: Visit, preview: Preview) -> Page:
+    texts, plan = visit.texts, preview.plan
+    assert plan is not None
+    if not all(source.is_unchanged() for source in preview.sources):
+        return _nothing_written(texts, preview, notice(texts("ui.rollback.source-changed"), "warn"))
     try:
-        if isinstance(shown.plan, OldKeys):
-            return await _write_old_keys(visit, shown, shown.plan)
-        return await _write_typed(visit, shown, shown.plan)
+        if visit.visitor.check_write_target is not None:
+            await asyncio.to_thread(visit.visitor.check_write_target)
+        if isinstance(plan, OldKeys):
+            return await _write_old_keys(visit, preview, plan)
+        return await _write_typed(visit, preview, plan)
+    except (RequestError, Problem) as error:
+        if isinstance(plan, OldKeys):
+            raise
+        return failure_page(visit, plan.key, plan.value, _problem(texts, _as_problem(visit, error)))
     finally:
         visit.visitor.listings.clear()
 
 
-async def _write_typed(visit: Visit, shown: Shown, step: KeyWrite) -> Page:
-    texts, writer = visit.texts, KeyWriter(visit.client)
-    if await writer.write([step]):
-        skipped = notice(texts("finding.changed-meanwhile", about=plain(step.key)), "warn")
-        return titled(texts("ui.done-partly"), skipped, _links(texts, shown, None))
-    undo = link("/rollback", key=step.key, to=writer.outcome.revisions[0] - 1)
-    done = notice(texts("ui.edit.done", prefix=plain(step.key)), "good")
-    return titled(texts("ui.done"), done, _links(texts, shown, undo))
+def _as_problem(visit: Visit, error: RequestError | Problem) -> Problem:
+    if isinstance(error, Problem):
+        return error
+    return problem_of_call(error, visit.client.endpoints, visit.visitor.etcd_user)
 
 
-async def _write_old_keys(visit: Visit, shown: Shown, keys: OldKeys) -> Page:
+def _nothing_written(texts: Texts, preview: Preview, *reasons: Child) -> Page:
+    return titled(texts("ui.nothing-written"), *reasons, _preview_again(texts, preview), status=409)
+
+
+def _preview_again(texts: Texts, preview: Preview) -> Markup:
+    return tag("p", tag("a", texts("ui.rollback.again"), href=preview.url, class_="button"))
+
+
+async def _write_typed(visit: Visit, preview: Preview, write: KeyWrite) -> Page:
+    texts, writer, key = visit.texts, KeyWriter(visit.client), write.key
+    has_conflict = await writer.write([write])
+    if has_conflict:
+        now = await LiveState.at(visit.client, key)
+        return await asyncio.to_thread(conflict_page, visit, key, write.value, (await now.load([key])).get(key))
+    revision = writer.outcome.revisions[0]
+    undo = link("/rollback", key=key, to=revision - 1, until=revision)
+    done = notice(texts("ui.edit.done", prefix=plain(key)), "good")
+    return titled(texts("ui.done"), done, _links(texts, preview, undo))
+
+
+async def _write_old_keys(visit: Visit, preview: Preview, keys: OldKeys) -> Page:
     failure = None
     try:
         await keys.write()
     except (RequestError, Problem) as error:
         if not keys.outcome.may_have_written:
             raise
-        endpoints, user = visit.client.endpoints, visit.visitor.asks_as
-        failure = error if isinstance(error, Problem) else problem_of_call(error, endpoints, user)
-    return await asyncio.to_thread(_result, visit.texts, shown, keys, failure)
+        failure = _as_problem(visit, error)
+    return await asyncio.to_thread(_result, visit.texts, preview, keys, failure)
 
 
-def _result(texts: Texts, shown: Shown, keys: OldKeys, failure: Problem | None) -> Page:
+def _result(texts: Texts, preview: Preview, keys: OldKeys, failure: Problem | None) -> Page:
     outcome, undo = keys.outcome, keys.undo
     is_complete = failure is None and not outcome.has_gaps
+    conflicts = None
+    if outcome.changed:
+        text = texts("ui.rollback.conflict", count=len(outcome.changed), keys=name_keys(outcome.changed))
+        conflicts = notice(text, "warn")
+        if not outcome.may_have_written:
+            return _nothing_written(texts, preview, conflicts)
     count = texts("rollback.done", count=len(outcome.written))
     if is_complete:
-        body = [notice(texts("restore.done", prefix=plain(shown.name) or "-"), "good"), sub(count)]
+        done = texts("restore.done", prefix=plain(preview.name)) if preview.name else texts("ui.rollback.done-all")
+        body = [notice(done, "good"), sub(count)]
     elif failure is None:
         body = [notice(count, "warn")]
     else:
@@ -255,30 +327,31 @@ def _result(texts: Texts, shown: Shown, keys: OldKeys, failure: Problem | None) 
     body += _findings(
         texts,
         [
-            *(Finding(id="changed-meanwhile", about=plain(key), remedy="") for key in outcome.changed),
             *stranded_findings(keys.objects.layout, outcome.stranded),
             *(Finding(id="object-vanished", about=plain(key), remedy="") for key in outcome.vanished),
             # The plan is no longer on the screen, and these say which applications to restart.
-            *(finding for finding in shown.findings if finding.id.startswith("leases-")),
+            *(finding for finding in preview.findings if finding.id.startswith("leases-")),
         ],
     )
+    if conflicts is not None:
+        body += [conflicts, _preview_again(texts, preview)]
     if keys.may_be_cached:
         body.append(notice(texts("clients.after-rollback")))
     undo_link = None
     if undo is not None:
-        places: dict[str, bytes | int] = {"prefix" if undo.is_prefix else "key": undo.name, "to": undo.before}
+        parameters: dict[str, bytes | int] = {"prefix" if undo.is_prefix else "key": undo.name, "to": undo.before}
         if undo.until is not None:
-            places["until"] = undo.until
-        undo_link = link("/rollback", **places)
+            parameters["until"] = undo.until
+        undo_link = link("/rollback", **parameters)
     return titled(
         texts("ui.done" if is_complete else "ui.done-partly"),
         body,
-        _links(texts, shown, undo_link),
+        _links(texts, preview, undo_link),
         sub(texts("ui.rollback.shared")) if undo is not None and not undo.is_exact else None,
     )
 
 
-def _links(texts: Texts, shown: Shown, undo: str | None) -> Markup:
-    place = link("/keys", prefix=shown.name) if shown.is_prefix else link("/key", key=shown.name)
+def _links(texts: Texts, preview: Preview, undo: str | None) -> Markup:
+    target = link("/keys", prefix=preview.name) if preview.is_prefix else link("/key", key=preview.name)
     undo_part = None if undo is None else join(" · ", tag("a", texts("ui.undo"), href=undo))
-    return tag("p", tag("a", texts("ui.look"), href=place), undo_part)
+    return tag("p", tag("a", texts("ui.view-result"), href=target), undo_part)

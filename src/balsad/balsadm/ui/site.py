@@ -14,7 +14,7 @@ from balsad.balsadm.base.problem import NotPermitted, Problem
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.texts import LANGUAGES, Texts, accepted_language
 from balsad.balsadm.ui.access import Sessions, Token, is_own_name, is_own_origin
-from balsad.balsadm.ui.layout import HEADERS, field, notice, sub, titled, whole
+from balsad.balsadm.ui.layout import HEADERS, document, field, notice, sub, titled
 from balsad.balsadm.ui.markup import Query, join, sentence, tag
 from balsad.balsadm.ui.unconfirmed import may_lack_quorum
 from balsad.balsadm.ui.visit import AuditLog, DataSource, Page, Visit
@@ -93,9 +93,14 @@ class Site:
         self._operator = operator
         self._log_in = log_in
         self._audit = audit
-        there = samples if isinstance(samples, Mapping) else {}
         self._visit = partial(
-            Visit, title=title, source=source, tabs=tabs, samples=there, recorded=recorded, audit=audit
+            Visit,
+            title=title,
+            source=source,
+            tabs=tabs,
+            samples={} if samples is None else samples,
+            recorded=recorded,
+            audit=audit,
         )
         self._has_valid_login = has_valid_login
         self._tasks: set[asyncio.Task[None]] = set()
@@ -139,22 +144,22 @@ class Site:
             visitor = self._sessions.find(request)
             if visitor is not None and not await self._has_valid_login(visitor):
                 self._sessions.close(request)
-                visitor.leave()
+                visitor.close()
                 await visitor.client.close()
                 visitor = None
             page = await self._page(request, texts, visitor)
         except Exception as error:
             page = self._failed(error, texts, visitor)
             # A member that does not respond now may do so soon.
-            page.renew_s = RETRY_S if isinstance(error, RequestError) and request.method == "GET" else 0
+            page.refresh_s = RETRY_S if isinstance(error, RequestError) and request.method == "GET" else 0
         if responder.closed:
             return
         if page.data is not None:
             responder.respond(page.status, {**HEADERS, **page.headers}, page.data)
             return
-        is_in = visitor is not None
-        body = whole(
-            *(page, texts, self.title if is_in else "balsadm", request.path),
+        is_logged_in = visitor is not None
+        body = document(
+            *(page, texts, self.title if is_logged_in else "balsadm", request.path),
             () if visitor is None else self._visible_tabs(visitor),
             visitor.user if visitor is not None else "",
         )
@@ -175,7 +180,7 @@ class Site:
                 return _refusal(texts, "ui.used-token")
         if request.path == "/leave" and request.method == "POST":
             if visitor is not None:
-                visitor.leave()
+                visitor.close()
             return self._go_to_start(texts, self._sessions.close(request))
         if visitor is None:
             return await self._authenticate(request, texts)
@@ -209,7 +214,7 @@ class Site:
     def _go_to_start(self, texts: Texts, cookie: str) -> Page:
         """Go to the first page, not by a redirect: after a click on another site that would lack the cookie."""
         body = join(
-            tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", texts("ui.go-on"), href="/"))
+            tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", texts("ui.continue"), href="/"))
         )
         return Page("balsadm", body, headers={"Set-Cookie": cookie})
 
@@ -219,11 +224,11 @@ class Site:
         if isinstance(error, RequestError):
             client = None if visitor is None else visitor.client
             endpoints = [] if client is None else client.endpoints
-            error, status = problem_of_call(error, endpoints, "" if visitor is None else visitor.asks_as), 502
+            error, status = problem_of_call(error, endpoints, "" if visitor is None else visitor.etcd_user), 502
         if isinstance(error, Problem):
             text = texts(f"problem.{error.id}", **error.facts)
             if isinstance(error, NotPermitted) and visitor is not None:
-                text = texts("ui.not-permitted", user=visitor.asks_as, reason=error.facts["reason"])
+                text = texts("ui.not-permitted", user=visitor.etcd_user, reason=error.facts["reason"])
         else:
             _log.error("a page failed", exc_info=error)
             text, status = texts("ui.broken"), 500

@@ -1,19 +1,19 @@
-"""The latest changes under a prefix, with their times, from the continuous backup."""
+"""The latest write requests under a prefix, with their times, from the continuous backup."""
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator
 from datetime import UTC, datetime
+from itertools import groupby
 from typing import Final
 
 from balsad.balsadm.backup.formats.segment import Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.formats.times import time_of_revision
 from balsad.balsadm.history.points import search_segments
 from balsad.balsadm.history.segments import StoredChanges
-from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange, change_kind
+from balsad.balsadm.history.sources import Sources
+from balsad.balsadm.ui.feed import REQUESTS_MAX, WriteRequest, change_kind
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 
@@ -21,37 +21,43 @@ SEARCH_S: Final = 2.0
 """The search stops after the segment that exceeds this time, because an open page repeats it."""
 
 
-def latest_changes(context: Context, prefix: bytes) -> list[KeyChange]:
+def latest_requests(sources: Sources, prefix: bytes) -> list[WriteRequest]:
     """Newest first; none if the cluster does not continue the stored history. Raises Problem."""
-    return search_segments(context.sources, lambda stored: _latest_in(stored, prefix)) or []
+    return search_segments(sources, lambda stored: _latest_in(stored, prefix)) or []
 
 
-def _latest_in(stored: StoredChanges, prefix: bytes) -> list[KeyChange]:
+def _latest_in(stored: StoredChanges, prefix: bytes) -> list[WriteRequest]:
     deadline = time.monotonic() + SEARCH_S
-    changes: list[KeyChange] = []
+    requests: list[WriteRequest] = []
     for store, newest_first in stored.runs():
         for segment, data in store.read_all(newest_first):
             # Segments overlap while they are being merged.
-            before = changes[-1].revision if changes else segment.last + 1
+            before = requests[-1].revision if requests else segment.last + 1
             try:
-                changes += _changes_in(segment, data, prefix, before)
+                requests += _requests_in(segment, data, prefix, before)
             except SegmentError as error:
                 raise store.damaged(segment, error) from error
-            if len(changes) >= EVENTS_KEPT or time.monotonic() > deadline:
-                return changes[:EVENTS_KEPT]
-    return changes
+            if len(requests) >= REQUESTS_MAX or time.monotonic() > deadline:
+                return requests[:REQUESTS_MAX]
+    return requests
 
 
-def _changes_in(segment: Segment, data: bytes, prefix: bytes, before: int) -> Iterator[KeyChange]:
+def _requests_in(segment: Segment, data: bytes, prefix: bytes, before: int) -> list[WriteRequest]:
     matching = (
         change
         for change in whole_changes(segment, data)
         if change.revision < before and data.startswith(prefix, change.key_start, change.key_end)
     )
-    times = moments(data)
-    for change in reversed(deque(matching, maxlen=EVENTS_KEPT)):
-        moment = time_of_revision(times, change.revision)
+    by_revision = groupby(matching, lambda change: change.revision)
+    latest = deque(((revision, list(changes)) for revision, changes in by_revision), maxlen=REQUESTS_MAX)
+    times, requests = moments(data), []
+    for revision, changes in reversed(latest):
+        moment = time_of_revision(times, revision)
         at = None if moment is None or moment.since_ms else datetime.fromtimestamp(moment.time_ms / 1000, UTC)
-        version = 0 if change.is_deletion else decode(KeyValue, data[change.start : change.end]).version
-        kind = change_kind(is_deletion=change.is_deletion, version=version)
-        yield KeyChange(at, kind, data[change.key_start : change.key_end], change.revision)
+        request = WriteRequest(revision, at)
+        for change in changes:
+            version = 0 if change.is_deletion else decode(KeyValue, data[change.start : change.end]).version
+            kind = change_kind(is_deletion=change.is_deletion, version=version)
+            request.add(data[change.key_start : change.key_end], kind)
+        requests.append(request)
+    return requests

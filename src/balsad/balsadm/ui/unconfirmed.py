@@ -9,7 +9,7 @@ from balsad.balsadm.history.state import Version
 from balsad.balsadm.ui.layout import notice
 from balsad.balsadm.ui.listing import RESPONSE_S
 from balsad.balsadm.ui.markup import join
-from balsad.balsadm.ui.visit import Opened, Page, Visit
+from balsad.balsadm.ui.visit import OpenedState, Page, Visit
 from balsad.client import Client
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import KeyValue
@@ -47,12 +47,12 @@ def may_lack_quorum(error: Exception) -> bool:
 
 
 async def unconfirmed_page(
-    visit: Visit, error: RequestError, about: bytes, render: Callable[[Opened], Awaitable[Page]]
+    visit: Visit, error: RequestError, about: bytes, render: Callable[[OpenedState], Awaitable[Page]]
 ) -> Page:
     """Render a page of the present keys from one member, below a warning. Raises `error` if that would not help."""
     if not may_lack_quorum(error) or visit.query.text("at") not in ("", "now"):
         raise error
     response = await visit.client.kv.get(about or b"\0", count_only=True, serializable=True, timeout=RESPONSE_S)
-    page = await render(Opened(UnconfirmedState(visit.client, response.header.revision)))
+    page = await render(OpenedState(UnconfirmedState(visit.client, response.header.revision)))
     page.body = join(notice(visit.texts("ui.unconfirmed"), "bad"), page.body)
     return page

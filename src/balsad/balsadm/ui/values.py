@@ -4,25 +4,37 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
-from difflib import unified_diff
+from collections.abc import Iterator, Sequence
+from difflib import SequenceMatcher
+from itertools import takewhile
+from operator import eq
 from typing import Final
 
 from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.stored import How, find_stored
 from balsad.balsadm.k8s.values import decode
 from balsad.balsadm.k8s.yaml_text import to_yaml
-from balsad.balsadm.ui.markup import Markup, shown, tag
+from balsad.balsadm.texts import Texts
+from balsad.balsadm.ui.layout import grouped, notice
+from balsad.balsadm.ui.markup import Markup, join, shown, tag
 
 SHOWN_MAX: Final = 256 << 10
 """Bytes of a value on a page."""
-LINES_COMPARED: Final = 2000
-FORMS: Final = ("yaml", "json", "text", "hex")
+LINES_COMPARED: Final = 5000
+"""Matching lines takes quadratic time, so a longer changed part is shown as replaced."""
+CONTEXT_LINES: Final = 2
+CONTEXT_CHARS: Final = 200
+"""Of the equal start and end of a long line that has changed."""
+DIFFERENCE_LINES_MAX: Final = 300
+DIFFERENCE_CHARS_MAX: Final = 32 << 10
+"""Both limits apply to removed and to added lines separately, so that a cut difference shows both."""
+_OMISSION: Final = ("place", "⋯")
+FORMATS: Final = ("yaml", "json", "text", "hex")
 _JSON_TOKEN: Final = re.compile(rb'"(?:[^"\\]|\\.)*+"|\{\s*\}|\[\s*\]|[{}\[\],:]|[^\s"{}\[\],:]+')
 
 
-def forms_of(value: bytes) -> list[str]:
-    """The forms in which a value can be shown, best first."""
+def formats_of(value: bytes) -> list[str]:
+    """The formats in which a value can be shown, best first."""
     stored = find_stored(value)
     forms = ["yaml"] if stored is not None and stored.how in (How.PROTOBUF, How.JSON) else []
     if "yaml" in forms or _is_json(value):
@@ -73,8 +85,8 @@ def reformatting(value: bytes, form: str) -> str:
     return "decoded" if form in ("json", "yaml") else ""
 
 
-def written(value: bytes, form: str) -> bytes:
-    """The value in a form, or unchanged if that is not possible."""
+def formatted(value: bytes, form: str) -> bytes:
+    """The value in a format, or unchanged if that is not possible."""
     if form == "hex":
         return b"\n".join(_hex_lines(value[: SHOWN_MAX // 4]))
     try:
@@ -98,26 +110,94 @@ def _hex_lines(value: bytes) -> Iterator[bytes]:
 
 def block(value: bytes, form: str) -> tuple[Markup, bool]:
     """The value on a page, and whether that is all of it."""
-    text = written(value, form)
-    is_whole = len(text) <= SHOWN_MAX and (form != "hex" or len(value) <= SHOWN_MAX // 4)
+    text = formatted(value, form)
+    is_complete = len(text) <= SHOWN_MAX and (form != "hex" or len(value) <= SHOWN_MAX // 4)
     # HTML parsers drop a newline that directly follows <pre>.
     padding = "\n" if text.startswith(b"\n") else ""
-    return tag("pre", padding, shown(text[:SHOWN_MAX]), tabindex="0", class_="value", dir="auto"), is_whole
+    return tag("pre", padding, shown(text[:SHOWN_MAX]), tabindex="0", class_="value", dir="auto"), is_complete
 
 
-def difference(old: bytes, new: bytes) -> Markup | None:
-    """The lines that differ, with some context; None if the values are too long to compare."""
-    form = next((candidate for candidate in forms_of(new) if candidate in forms_of(old)), "hex")
-    rendered = written(old, form), written(new, form)
-    if rendered[0] == rendered[1]:
-        rendered = old, new  # The values differ only in what this format hides, such as whitespace.
-    before, after = (text.split(b"\n") for text in rendered)
-    if max(len(before), len(after)) > LINES_COMPARED or max(map(len, (old, new, *rendered))) > SHOWN_MAX:
-        return None
-    was, now = ([line.decode("utf-8", "surrogateescape") for line in lines] for lines in (before, after))
+# ---- differences
+
+
+def difference(texts: Texts, old: bytes, new: bytes) -> Markup:
+    """The lines that differ, with some context, and a warning if they are too many to show."""
+    before, after = _comparable_lines(old, new)
     rows: list[Markup] = []
-    for line in list(unified_diff(was, now, lineterm="", n=2))[2:]:
-        kind = {"+": "added", "-": "deleted", "@": "place"}.get(line[0])
-        text = line if kind != "place" else "⋯"
-        rows.append(tag("span", shown(text.encode("utf-8", "surrogateescape")), "\n", class_=kind))
-    return tag("pre", rows, class_="difference", tabindex="0")
+    totals = {"deleted": 0, "added": 0, "context": 0, "place": 0}
+    chars_left = dict.fromkeys(totals, DIFFERENCE_CHARS_MAX)
+    is_cut = False
+    for kind, line in _difference_lines(before, after):
+        totals[kind] += 1
+        is_change = kind in ("deleted", "added")
+        if (totals[kind] > DIFFERENCE_LINES_MAX and (is_change or is_cut)) or chars_left[kind] <= 0:
+            is_cut |= is_change
+            continue
+        if len(line) > chars_left[kind]:
+            line, is_cut = line[: chars_left[kind]] + "…", is_cut or is_change
+        chars_left[kind] -= len(line)
+        rows.append(tag("span", shown(line.encode("utf-8", "surrogateescape")), "\n", class_=kind))
+    counts = {kind: grouped(totals[kind]) for kind in ("deleted", "added")}
+    warning = notice(texts("ui.difference-cut", **counts), "warn") if is_cut else None
+    return join(warning, tag("pre", rows, class_="difference", tabindex="0"))
+
+
+def _comparable_lines(old: bytes, new: bytes) -> tuple[list[str], list[str]]:
+    """The lines of both values, in the best format that shows all of them and their difference."""
+    old_formats = formats_of(old)
+    form = next((candidate for candidate in formats_of(new) if candidate in old_formats), "hex")
+    before, after = formatted(old, form), formatted(new, form)
+    # A format may cut a long value, or hide what has changed, such as whitespace.
+    if before == after or max(len(before), len(after)) > SHOWN_MAX:
+        before, after = old, new
+    return before.decode("utf-8", "surrogateescape").split("\n"), after.decode("utf-8", "surrogateescape").split("\n")
+
+
+def _difference_lines(before: list[str], after: list[str]) -> Iterator[tuple[str, str]]:
+    """Yield the lines of a unified diff, each with its CSS class."""
+    # Only the part between the equal start and the equal end has to be matched.
+    start = _equal_count(before, after)
+    end = _equal_count(before[start:][::-1], after[start:][::-1])
+    old_part, new_part = before[start : len(before) - end], after[start : len(after) - end]
+    steps: Sequence[tuple[str, int, int, int, int]] = [("replace", 0, len(old_part), 0, len(new_part))]
+    if max(len(old_part), len(new_part)) <= LINES_COMPARED:
+        steps = SequenceMatcher(None, old_part, new_part).get_opcodes()
+
+    if start > CONTEXT_LINES:
+        yield _OMISSION
+    yield from _context(before[:start][-CONTEXT_LINES:])
+    for operation, old_start, old_end, new_start, new_end in steps:
+        removed, added = old_part[old_start:old_end], new_part[new_start:new_end]
+        if operation != "equal":
+            yield from _replacement(removed, added)
+        elif len(removed) <= 2 * CONTEXT_LINES:
+            yield from _context(removed)
+        else:
+            yield from (*_context(removed[:CONTEXT_LINES]), _OMISSION, *_context(removed[-CONTEXT_LINES:]))
+    yield from _context(before[len(before) - end :][:CONTEXT_LINES])
+    if end > CONTEXT_LINES:
+        yield _OMISSION
+
+
+def _equal_count(old: Sequence[str], new: Sequence[str]) -> int:
+    """The number of lines or characters with which both begin."""
+    return sum(1 for _ in takewhile(bool, map(eq, old, new)))
+
+
+def _context(lines: Sequence[str]) -> list[tuple[str, str]]:
+    return [("context", f" {line[:CONTEXT_CHARS]}{'…' if len(line) > CONTEXT_CHARS else ''}") for line in lines]
+
+
+def _replacement(removed: Sequence[str], added: Sequence[str]) -> list[tuple[str, str]]:
+    if len(removed) == len(added) == 1:
+        removed, added = _shorten_equal_ends(removed[0], added[0])
+    return [("deleted", f"-{line}") for line in removed] + [("added", f"+{line}") for line in added]
+
+
+def _shorten_equal_ends(old: str, new: str) -> tuple[list[str], list[str]]:
+    """Reduce two versions of a long line to the part around their difference."""
+    equal_start = _equal_count(old, new)
+    equal_end = _equal_count(old[equal_start:][::-1], new[equal_start:][::-1])
+    start, end = max(0, equal_start - CONTEXT_CHARS), max(0, equal_end - CONTEXT_CHARS)
+    head, tail = "…" if start else "", "…" if end else ""
+    return [head + old[start : len(old) - end] + tail], [head + new[start : len(new) - end] + tail]

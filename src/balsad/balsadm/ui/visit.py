@@ -2,32 +2,35 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.state import State, Version
+from balsad.balsadm.history.state import Deletion, State, Version
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Markup, Query
 from balsad.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.catalog.archive import Backup
+    from balsad.balsadm.backup.catalog.chain import Span
     from balsad.balsadm.backup.protection.health import TimelineSummary
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.history.audit import AuditFilter
     from balsad.balsadm.performance.points import Point
-    from balsad.balsadm.ui.feed import KeyChange
+    from balsad.balsadm.ui.feed import WriteRequest
     from balsad.balsadm.ui.visitor import Visitor
 
+T = TypeVar("T")
 Finding = Mapping[str, Any]
 """As `-w json` has it: id, severity, about, facts, remedy."""
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class OpenedState:
     """A state of the keys at a time; `notes` say where it is from.
 
     `when` means the same state permanently: a revision, `backup:ID`, `file:PATH`, the latter two also with @REVISION.
@@ -37,63 +40,97 @@ class Opened:
     state: State
     notes: Sequence[Note] = ()
     when: str = ""
+    is_unchanged: Callable[[], bool] = lambda: True
+    """Whether the source is still as it was when it was opened. A file can be replaced."""
+
+    @property
+    def is_from_file(self) -> bool:
+        """True for a backup, too."""
+        return ":" in self.when
 
     def at(self, revision: int) -> str:
         """The parameter for another revision of the same source."""
-        place = self.when.rpartition("@")[0] or self.when
-        return f"{place}@{revision}" if ":" in self.when else str(revision)
+        return f"{split_point(self.when)[0]}@{revision}" if self.is_from_file else str(revision)
+
+
+def split_point(when: str) -> tuple[str, int | None]:
+    """Split `SOURCE@REVISION`. The revision is None if there is none; the name of a file may have its own @."""
+    source, _, number = when.rpartition("@")
+    if not source or not number.isdecimal() or not int(number) or os.path.exists(when.removeprefix("file:")):
+        return when, None
+    return source, int(number)
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
-    """The backups of a cluster, the newest first, and what the retention removes next."""
+class SearchResult(Generic[T]):
+    """What a search of the continuous backup has found, newest first; `notes` say what it could not read."""
+
+    items: Sequence[T]
+    notes: Sequence[Note] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupListing:
+    """The backups of a cluster."""
 
     target: str
     backups: Sequence[Backup]
-    leaving: frozenset[str]
-    reach: Note | None = None
+    """Newest first."""
+    expiring: frozenset[str]
+    """The backups that the retention removes next."""
+    listed_at: datetime
+    """When the target was read. The listing is cached, so it says nothing about later times."""
+    recovery_window: Note | None = None
     """The period that point-in-time recovery covers; None without continuous backup."""
     timelines: Sequence[TimelineSummary] = ()
     """Oldest first."""
-    listed_at: datetime | None = None
-    """When the target was read. The listing is cached, so it says nothing about later times."""
+    periods: Sequence[Span] = ()
+    """The periods in which any time can be restored, oldest first, with a gap between any two."""
+    reaches_present: bool = True
+    """Whether the last period ends at the cluster's current state."""
+    findings: Sequence[Finding] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
-    """The findings of `balsadm doctor`, and the sources that it could not read: (source, about whom, why)."""
+class CheckResults:
+    """The findings of `balsadm doctor`, and the sources that it could not read: (source, subject, reason)."""
 
     findings: Sequence[Finding]
     unread: Sequence[tuple[str, str, str]] = ()
-    did: Callable[[Texts], Sequence[str]] = lambda _: ()
+    guard_actions: Callable[[Texts], Sequence[str]] = lambda _: ()
     """The guard's recent actions, one line each."""
     symptoms: Sequence[Finding] = ()
     """Findings that another one, their `cause`, explains."""
     failure: Problem | None = None
     """Why the cluster could not be examined."""
+    checked_at: datetime | None = None
 
 
 class DataSource(Protocol):
     """Data that only `balsadm` has: backups and the doctor's checks. Each method may raise Problem.
 
-    None while the checks are still running. Recent findings are reused as long as `standing` is unchanged.
+    None while the checks are still running. Recent findings are reused as long as `cluster_state` is unchanged.
     """
 
-    async def findings(self, standing: str = "") -> Checked | None: ...
-    async def backups(self) -> Kept | None: ...
-    async def open(self, when: str, about: bytes) -> Opened: ...
+    async def findings(self, cluster_state: str = "") -> CheckResults | None: ...
+    async def backups(self) -> BackupListing | None: ...
+    async def open(self, when: str, about: bytes) -> OpenedState: ...
 
     async def refine_health(self, members: Sequence[MemberStatus]) -> None:
         """Revise doubtful verdicts with the members' metrics, as `balsadm status` does."""
 
-    async def stored_changes(self, prefix: bytes) -> Sequence[KeyChange]:
-        """The latest changes in the continuous backup, newest first; none while they are still being read."""
-        return ()
+    async def stored_requests(self, prefix: bytes) -> SearchResult[WriteRequest]:
+        """The latest write requests in the continuous backup; none while they are still being read."""
 
     async def stored_versions(
         self, key: bytes, found: Sequence[Version], revision: int, limit: int
-    ) -> Sequence[Version]:
-        """Versions of a key from the stored changes, with times, also compacted ones."""
+    ) -> SearchResult[Version]:
+        """Complete the versions that the cluster has up to `revision` with their times, and with compacted ones."""
+
+    async def stored_deletions(
+        self, prefix: bytes, found: Sequence[Deletion], revision: int, limit: int
+    ) -> SearchResult[Deletion]:
+        """The same for the deletions below a prefix."""
 
 
 class Recorded(Protocol):
@@ -133,7 +170,7 @@ class Visit:
     def client(self) -> Client:
         return self.visitor.client
 
-    async def open(self, when: str, about: bytes) -> tuple[Opened | None, str]:
+    async def open(self, when: str, about: bytes) -> tuple[OpenedState | None, str]:
         """The state at a time, or the error that is shown beside the field. Raises RequestError."""
         try:
             return await self.visitor.open(when, about, self.source), ""
@@ -141,17 +178,19 @@ class Visit:
             return None, self.texts(f"problem.{problem.id}", **problem.facts)
 
 
-SOON_S: Final = 1
-"""`renew_s` of a page that is not complete yet: the browser reloads it, even without the script."""
+LOADING_REFRESH_S: Final = 1
+"""`refresh_s` of a page that is not complete yet: the browser reloads it, even without the script."""
 
 
 @dataclass(slots=True)
 class Page:
-    """The body of a page. `renew_s`: the refresh interval. `data`: a file instead of a page."""
+    """The body of a page. `refresh_s`: the refresh interval. `data`: a file instead of a page."""
 
     title: str
     body: Markup
-    renew_s: int = 0
+    refresh_s: int = 0
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
     data: bytes | None = None
+    read_at: datetime | None = None
+    """The time of its content, if that is cached."""

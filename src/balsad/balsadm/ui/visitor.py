@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import secrets
 from collections.abc import Callable, Mapping, Sequence
@@ -17,26 +18,27 @@ from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
 from balsad.balsadm.ui.listing import Listings, ReadRate, present
-from balsad.balsadm.ui.visit import DataSource, Opened
+from balsad.balsadm.ui.visit import DataSource, OpenedState, Page
 from balsad.client import Client
 from balsad.errors import AuthFailedError, PermissionDeniedError
 
 if TYPE_CHECKING:
     from balsad.balsadm.operations.old_keys import OldKeys
 
-OUTSIDE: Final = ReadRate(100_000)
+REMOTE_RATE: Final = ReadRate(100_000)
 """8 MB at a time, and half a second to read them."""
 _GROUPED: Final = re.compile(r"\d{1,3}(?:[\s,.'_]\d{3})+")
 _REVISION_DIGITS_MAX: Final = 18
 PLANS_MAX: Final = 8
+RESULTS_MAX: Final = 64
 LOGIN_CHECK_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class Preview:
     """A plan for a key, or for all below a prefix: old keys, or a value that was typed; None if that is unchanged.
 
-    `to` is the revision whose values are put back, 0 where a value was typed. `present` has the values that would be
+    `to` is the revision whose values are restored, 0 where a value was typed. `present` has the values that would be
     replaced, up to a size limit: for the differences.
     """
 
@@ -47,42 +49,58 @@ class Shown:
     notes: Sequence[Note] = ()
     findings: Sequence[Finding] = ()
     present: Mapping[bytes, bytes] = field(default_factory=dict)
+    sources: Sequence[OpenedState] = ()
+    """The states that the plan was made from."""
+    url: str = ""
+    """Of the page that makes this plan again."""
+    undoes_deletion: bool = False
 
 
 class Plans:
-    """Planned changes that wait for confirmation. They are done exactly as shown."""
+    """Planned changes that wait for confirmation, and their results. Each is written at most once, as it was shown."""
 
     def __init__(self) -> None:
-        self._plans: dict[str, Shown] = {}
+        self._previews: dict[str, Preview] = {}
+        self._results: dict[str, asyncio.Future[Page]] = {}
 
-    def keep(self, plan: Shown) -> str:
-        """Keep a plan; returns the id that confirms it."""
-        while len(self._plans) >= PLANS_MAX:
-            del self._plans[next(iter(self._plans))]
+    def add(self, preview: Preview) -> str:
+        """Keep a plan; returns the ID that confirms it."""
+        while len(self._previews) >= PLANS_MAX:
+            del self._previews[next(iter(self._previews))]
         plan_id = secrets.token_urlsafe(12)
-        self._plans[plan_id] = plan
+        self._previews[plan_id] = preview
         return plan_id
 
-    def get(self, plan_id: str) -> Shown | None:
-        return self._plans.get(plan_id)
+    def get(self, plan_id: str) -> Preview | None:
+        """A plan that has not been confirmed yet."""
+        return self._previews.get(plan_id)
 
-    def drop(self, plan_id: str) -> None:
-        self._plans.pop(plan_id, None)
+    def confirm(self, plan_id: str, result: asyncio.Future[Page]) -> None:
+        """Replace a plan with the task that writes it."""
+        del self._previews[plan_id]
+        while len(self._results) >= RESULTS_MAX:
+            del self._results[next(iter(self._results))]
+        self._results[plan_id] = result
+
+    def result(self, plan_id: str) -> asyncio.Future[Page] | None:
+        return self._results.get(plan_id)
 
 
 class Visitor:
     """`user` is a user of etcd who has logged in; empty for the operator who runs `balsadm ui`."""
 
-    def __init__(self, client: Client, user: str = "", *, pace: ReadRate = OUTSIDE, asks_as: str = "") -> None:
-        """`pace` limits how fast keys are listed. `asks_as` is the client's user of etcd if there was no login."""
+    def __init__(
+        self, client: Client, user: str = "", *, read_rate: ReadRate = REMOTE_RATE, etcd_user: str = ""
+    ) -> None:
+        """`read_rate` limits how fast keys are listed. `etcd_user` is the client's user if there was no login."""
         self.client = client
         self.user = user
-        self.asks_as = user or asks_as
-        self.listings = Listings(client, pace)
+        self.etcd_user = user or etcd_user
+        self.listings = Listings(client, read_rate)
         self.feeds = Feeds(client)
         self.plans = Plans()
         self.check_write_target: Callable[[], None] | None = None
-        """Blocks, and raises Problem unless the client leads to one cluster. None in a member, which asks itself."""
+        """Blocks, and raises Problem unless the client leads to one cluster. None in a member."""
         self.read_quota: Callable[[MemberStatus], int | None] = _reported_quota
         """Blocks, and returns a member's quota: 0 without a limit, None if it is unknown."""
         self.seen: tuple[MemberStatus, ...] = ()
@@ -91,7 +109,7 @@ class Visitor:
         self._times_s: dict[int, float | None] = {}
         """Of the live revisions that were chosen by a time. The links of a page have only the revision."""
 
-    async def open(self, when: str, about: bytes, source: DataSource | None) -> Opened:
+    async def open(self, when: str, about: bytes, source: DataSource | None) -> OpenedState:
         """The state at a time, written as for `--at`; empty for the present. Raises Problem, RequestError."""
         when = typed_time(when)
         if not when or when == "now" or when.isdecimal():
@@ -101,7 +119,7 @@ class Visitor:
             try:
                 state = await present(self.client, about, revision)
                 state.time_s = self._times_s.get(revision)
-                return Opened(state, when=str(revision or ""))
+                return OpenedState(state, when=str(revision or ""))
             except Compacted:
                 if source is None:
                     raise
@@ -129,7 +147,7 @@ class Visitor:
             return False
         return True
 
-    def leave(self) -> None:
+    def close(self) -> None:
         self.listings.clear()
         self.feeds.clear()
 

@@ -65,7 +65,7 @@ def test_each_period_of_the_charts_shows_its_stored_peak(tmp_path, monkeypatch):
         with balsadm_ui(tmp_path) as pages:
             cookie = pages.log_in()
             for period, (_, sync_s) in peaks.items():
-                wait_until(lambda: f"peak {sync_s} s" in pages.ask(f"/charts?period={period}", Cookie=cookie).text)
+                wait_until(lambda: f"peak {sync_s} s" in pages.request(f"/charts?period={period}", Cookie=cookie).text)
 
 
 def test_the_guard_moves_the_leadership_away_from_a_slow_disk(tmp_path, monkeypatch):

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from balsad.client import Client
+from balsad.client import Client, put_request
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.forks import save_snapshot
 from tests.kit.balsadm.pages import Pages, balsadm_ui
 from tests.kit.clients.browser import CHROMIUM, Browser
 
@@ -71,13 +73,13 @@ def pages(member: Member, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 @pytest.fixture(scope="module")
 def browser(pages: Pages) -> Iterator[Browser]:
     with Browser() as browser:
-        browser.open(pages.way_in)
+        browser.open(pages.login_url)
         browser.until("location.search === '' && !!document.querySelector('.cards')")
         yield browser
 
 
 @pytest.fixture(autouse=True)
-def plain_look(browser: Browser) -> None:
+def default_display(browser: Browser) -> None:
     browser.set()
 
 
@@ -103,7 +105,7 @@ def test_ui_no_key_and_no_value_becomes_markup(browser: Browser, pages: Pages, s
     browser.set(script=script)
     for path in ("keys?prefix=/odd/", "changes?prefix=/odd/&from=1"):
         browser.open(pages.address + path)
-        addresses = browser.run("[...document.querySelectorAll('tbody a')].map(one => one.href)")
+        addresses = browser.run("[...document.querySelectorAll('tbody a')].map(element => element.href)")
         assert all(address.startswith(pages.address) for address in addresses)
         for address in addresses:
             browser.open(address)
@@ -167,7 +169,9 @@ def test_ui_is_usable_by_keyboard(browser: Browser, pages: Pages) -> None:
     browser.type("/app/")
     browser.press("Enter", loads=True)
     assert browser.texts("tbody a") == ["config"]
-    unlabelled = "[...document.querySelectorAll('input:not([type=hidden])')].filter(one => !one.labels.length).length"
+    unlabelled = (
+        "[...document.querySelectorAll('input:not([type=hidden])')].filter(input => !input.labels.length).length"
+    )
     assert browser.run(unlabelled) == 0
 
 
@@ -188,12 +192,12 @@ def test_ui_shows_changes_live(browser: Browser, pages: Pages, member: Member) -
     member.put("/live/one", "1")
 
     browser.until("document.querySelector('tbody')?.innerText.includes('/live/one')")
-    assert browser.run("window.same"), "the page was renewed, not loaded again"
+    assert browser.run("window.same"), "the page was refreshed, not loaded again"
 
 
 def test_ui_shows_since_when_the_cluster_is_unreachable(browser: Browser, pages: Pages) -> None:
     browser.open(pages.address)
-    browser.run("window.fetch = () => Promise.reject(new Error('gone')), document.getElementById('main').dataset.renew")
+    browser.run("window.fetch = () => Promise.reject(new Error('gone')), true")
     browser.until("document.getElementById('lost')?.innerText.startsWith('No response since ')")
     assert browser.run("document.getElementById('main').classList.contains('old')")
 
@@ -201,7 +205,7 @@ def test_ui_shows_since_when_the_cluster_is_unreachable(browser: Browser, pages:
 def test_ui_writes_a_value_after_confirmation_by_name(browser: Browser, pages: Pages, member: Member) -> None:
     member.put("/edited", "one\ntwo\n")
     browser.open(pages.address + "key?key=/edited")
-    browser.click(".does a[href^='/edit']")
+    browser.click(".actions a[href^='/edit']")
     browser.run("document.querySelector('textarea').value = 'one\\n2\\n'")
     browser.click("form.edit button")
     assert "+2" in browser.text(".difference")
@@ -231,34 +235,156 @@ def test_ui_rolls_back_after_showing_the_plan_and_confirmation_by_name(
     assert member.get("/put/back") == b"good"
 
 
-# ---- who may look
+# ---- refreshing
+
+
+def test_ui_refreshes_while_text_is_selected(browser: Browser, pages: Pages, member: Member) -> None:
+    browser.open(pages.address)
+    browser.click("tbody td:last-child", loads=False, count=3)
+    selected = browser.run("getSelection().toString()")
+    assert member.endpoint in selected
+
+    revision = member.put("/refreshed", "1")
+
+    browser.until(f"[...document.querySelectorAll('.card strong')].some(value => value.innerText === '{revision}')")
+    assert browser.run("getSelection().toString()") == selected
+
+
+def test_ui_refreshes_while_typing_and_keeps_input_and_focus(browser: Browser, pages: Pages, member: Member) -> None:
+    def write_and_wait(key: str) -> None:
+        member.put(key, "1")
+        browser.until(f"document.querySelector('tbody').innerText.includes('{key}')")
+
+    member.put("/typing/first", "1")
+    browser.open(pages.address + "changes?prefix=/typing/")
+    browser.until("!!document.querySelector('tbody a')")
+    browser.click("[name=from]", loads=False)
+    browser.type("2h")
+    write_and_wait("/typing/second")
+    assert browser.run("[document.activeElement.name, document.activeElement.value]") == ["from", "2h"]
+
+    while browser.run("document.activeElement.innerText") != "/typing/second":
+        browser.press("Tab")
+    write_and_wait("/typing/third")
+    assert browser.run("document.activeElement.innerText") == "/typing/second"
+    assert browser.run("document.querySelector('[name=from]').value") == "2h"
+
+
+# ---- writing
+
+
+def confirm(browser: Browser, member: Member, *, clicks: int = 1) -> None:
+    browser.click("[name=name]", loads=False)
+    browser.type(member.endpoint)
+    browser.click("form.tools button", count=clicks)
+
+
+def test_ui_undoes_one_deletion_from_changes_and_writes_once(browser: Browser, pages: Pages, member: Member) -> None:
+    keys = [f"/undo/orders/{number:03}" for number in range(120)]
+    member.put("/undo/other", "old")
+    member.call(lambda client: client.kv.txn(success=[put_request(key, key) for key in keys]))
+    member.call(lambda client: client.kv.delete("/undo/orders/", prefix=True))
+    member.call(lambda client: client.kv.delete("/undo/other"))
+    revision = member.put(keys[0], "recreated")
+
+    browser.open(pages.address + "changes?prefix=/undo/")
+    browser.until("document.querySelectorAll('tbody tr').length === 5")
+    assert browser.texts("tbody td:nth-child(4)") == ["1", "1", "120", "120", "1"]
+    browser.click("tbody tr:nth-child(3) .undo")
+    assert browser.text(".steps span") == "Rows 1 to 100 of 119"
+    browser.click("[rel=next]")
+    assert browser.texts("tbody td:first-child") == keys[101:]
+    plan_id = browser.run("document.querySelector('[name=plan]').value")
+    confirm(browser, member, clicks=2)
+
+    browser.until("document.querySelector('h1').innerText === 'Done'")
+    undo = browser.run("document.querySelector('main a[href^=\"/rollback\"]').getAttribute('href')")
+    repeated = f"fetch('/rollback', {{method: 'POST', body: 'plan={plan_id}'}}).then(response => response.text())"
+    assert undo.replace("&", "&amp;") in browser.run(repeated)
+    assert [member.get(key) for key in keys] == [b"recreated", *(key.encode() for key in keys[1:])]
+    assert member.get("/undo/other") is None
+    assert member.put("/undo/end", "") == revision + 2, "the keys were written by one transaction"
+
+
+def test_ui_lists_earlier_deletions_with_undo(browser: Browser, pages: Pages, member: Member) -> None:
+    for name in "ab":
+        member.put(f"/earlier/{name}", name)
+    member.call(lambda client: client.kv.delete("/earlier/", prefix=True))
+
+    browser.open(pages.address + "changes?prefix=/earlier/&show=deletions")
+    browser.click(".undo")
+
+    assert browser.texts("tbody td:first-child") == ["/earlier/a", "/earlier/b"]
+
+
+def test_ui_rolls_back_to_a_file_as_it_is_now(browser: Browser, pages: Pages, member: Member, tmp_path: Path) -> None:
+    snapshot, older = tmp_path / "snap.db", tmp_path / "older.db"
+    member.put("/file/a", "old")
+    save_snapshot(member.endpoint, older)
+    shutil.copy(older, snapshot)
+    browser.open(f"{pages.address}keys?prefix=/file/&at=file:{snapshot}")
+    for key in ("/file/a", "/file/b"):
+        member.put(key, "new")
+    browser.click("a.button")
+    save_snapshot(member.endpoint, snapshot)
+    member.put("/file/a", "broken")
+
+    confirm(browser, member)
+    assert browser.text("h1") == "Nothing was written"
+    browser.click("a.button")
+    confirm(browser, member)
+
+    assert [member.get("/file/a"), member.get("/file/b")] == [b"new", b"new"]
+
+
+def test_ui_keeps_the_typed_text_after_a_conflict(browser: Browser, pages: Pages, member: Member) -> None:
+    original = "wide\u3000space\r\nno\u00a0break\r\n"
+    member.put("/conflict", original)
+    browser.open(pages.address + "key?key=/conflict")
+    assert json.loads(browser.run("document.querySelector('[data-copy]').dataset.copy")) == original
+    browser.click(".actions a[href^='/edit']")
+    browser.click("textarea", loads=False)
+    browser.type("typed\n")
+    browser.click("form.edit button")
+    member.put("/conflict", "other\r\n")
+
+    confirm(browser, member)
+    assert browser.text(".notice").startswith("Nothing was written")
+    assert member.get("/conflict") == b"other\r\n"
+    browser.click("form.edit button")
+    confirm(browser, member)
+
+    assert member.get("/conflict") == f"{original}typed\r\n".encode()
+
+
+# ---- access control
 
 
 def test_ui_refuses_foreign_hosts_foreign_origins_and_missing_tokens(pages: Pages) -> None:
-    assert pages.ask("/keys").status == 403
-    assert pages.ask("/?token=guessed").status == 403
-    assert pages.ask("/keys", cookie="balsadm=guessed").status == 403
-    assert pages.ask("/", host="example.com").status == 421
-    assert pages.ask("/", origin="http://example.com").status == 403
+    assert pages.request("/keys").status == 403
+    assert pages.request("/?token=guessed").status == 403
+    assert pages.request("/keys", cookie="balsadm=guessed").status == 403
+    assert pages.request("/", host="example.com").status == 421
+    assert pages.request("/", origin="http://example.com").status == 403
 
 
 def test_ui_of_one_cluster_is_read_only_by_default(member: Member, tmp_path: Path) -> None:
     with balsadm_ui(tmp_path, "--endpoints", member.endpoint) as pages:
-        first = pages.ask(f"/?token={pages.token}")
+        first = pages.request(f"/?token={pages.token}")
         assert first.status == 200
         assert {"HttpOnly", "SameSite=Strict"} <= set(first.headers["set-cookie"].split("; "))
-        assert pages.ask(f"/?token={pages.token}").status == 403, "it lets in once"
+        assert pages.request(f"/?token={pages.token}").status == 403, "the token is single-use"
 
         cookie = first.headers["set-cookie"].partition(";")[0]
-        response = pages.ask("/key?key=/app/config", cookie=cookie)
+        response = pages.request("/key?key=/app/config", cookie=cookie)
         assert response.status == 200
         assert "default-src 'none'" in response.headers["content-security-policy"]
         assert "/rollback" not in response.text
         own = {"cookie": cookie, "origin": pages.address.rstrip("/")}
         for path in ("/rollback?key=/app/config&to=2", "/rollback"):
-            assert "read-only" in pages.ask(path, "POST", "plan=x", **own).text
+            assert "read-only" in pages.request(path, "POST", "plan=x", **own).text
         for headers in ({"cookie": cookie}, {**own, "origin": "http://example.com"}, {**own, "origin": "null"}):
-            assert pages.ask("/rollback", "POST", "plan=x", **headers).status == 403
+            assert pages.request("/rollback", "POST", "plan=x", **headers).status == 403
 
 
 def test_ui_shows_backups_and_their_contents(member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -271,7 +397,7 @@ def test_ui_shows_backups_and_their_contents(member: Member, tmp_path: Path, mon
 
     with balsadm_ui(tmp_path, "--endpoints", member.endpoint, "--allow-changes") as pages, Browser() as browser:
         browser.set()
-        browser.open(pages.way_in)
+        browser.open(pages.login_url)
         browser.until("location.search === '' && !!document.querySelector('.cards')")
         browser.open(pages.address + "backups")
         browser.until("!!document.querySelector('.square.good')")

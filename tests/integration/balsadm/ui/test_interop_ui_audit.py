@@ -43,15 +43,15 @@ async def turn_on_users(client: Client) -> None:
 
 
 def log_in(site: Pages, user: str) -> str:
-    response = site.ask("/", "POST", f"user={user}&password=secret", origin=site.address.rstrip("/"))
+    response = site.request("/", "POST", f"user={user}&password=secret", origin=site.address.rstrip("/"))
     return response.headers["set-cookie"].partition(";")[0]
 
 
 def found(site: Pages, query: str, wanted: str) -> str:
     """The page, once the log has an entry: it is written some 30 ms after the answer."""
-    cookie = site.ask("/").headers["set-cookie"].partition(";")[0]
+    cookie = site.request("/").headers["set-cookie"].partition(";")[0]
     return wait_until(
-        lambda: wanted in (text := site.ask(f"/audit?{query}", cookie=cookie).text) and text, wanted, interval_s=0.1
+        lambda: wanted in (text := site.request(f"/audit?{query}", cookie=cookie).text) and text, wanted, interval_s=0.1
     )
 
 
@@ -90,15 +90,15 @@ def test_ui_audit_finds_what_balsadm_audit_finds(member: tuple[Member, Pages, Pa
 def test_ui_audit_requires_root(member: tuple[Member, Pages, Path]) -> None:
     started, site, _ = member
     found(site, "", "/odd/")
-    guest = site.ask("/").headers["set-cookie"].partition(";")[0]
+    guest = site.request("/").headers["set-cookie"].partition(";")[0]
     started.call(turn_on_users)
-    assert "Log in" in site.ask("/audit", cookie=guest).text
+    assert "Log in" in site.request("/audit", cookie=guest).text
     reader, root = log_in(site, "reader"), log_in(site, "root")
-    refused = site.ask("/audit", cookie=reader)
+    refused = site.request("/audit", cookie=reader)
     assert "role root" in refused.text and "/app/1" not in refused.text
-    assert "/audit" not in site.ask("/key?key=/app/1", cookie=reader).text
-    assert "/audit?key=/app/1" in site.ask("/key?key=/app/1", cookie=root).text
-    assert "/app/1" in site.ask("/audit?user=", cookie=root).text
+    assert "/audit" not in site.request("/key?key=/app/1", cookie=reader).text
+    assert "/audit?key=/app/1" in site.request("/key?key=/app/1", cookie=root).text
+    assert "/app/1" in site.request("/audit?user=", cookie=root).text
 
 
 def test_ui_session_ends_when_the_password_changes(tmp_path: Path) -> None:
@@ -108,9 +108,9 @@ def test_ui_session_ends_when_the_password_changes(tmp_path: Path) -> None:
     with Member(*flags, users={"root": "secret"}) as member:
         site = Pages(f"{address}/", "")
         cookie = log_in(site, "root")
-        assert 'action="/audit"' in site.ask("/audit", cookie=cookie).text
+        assert 'action="/audit"' in site.request("/audit", cookie=cookie).text
 
         member.call(lambda client: client.auth.user_change_password("root", "other"))
 
-        assert 'class="login"' in site.ask("/audit", cookie=cookie).text
+        assert 'class="login"' in site.request("/audit", cookie=cookie).text
     port.release()

@@ -28,7 +28,7 @@ def test_ui_shows_the_stored_history(tmp_path: Path, monkeypatch: pytest.MonkeyP
             cookie = pages.log_in()
 
             def page(path: str) -> str:
-                return pages.ask(path, cookie=cookie).text
+                return pages.request(path, cookie=cookie).text
 
             def has_range() -> bool:
                 client.put("/tick", "")
@@ -61,7 +61,9 @@ def test_sigterm_removes_the_restored_databases(tmp_path: Path, monkeypatch: pyt
         with balsadm_ui(tmp_path, end=signal.SIGTERM) as pages:
             cookie = pages.log_in()
             wait_until(
-                lambda: pages.ask("/keys?at=backup:latest", cookie=cookie) and list(tmp_path.glob("state/restores/*"))
+                lambda: (
+                    pages.request("/keys?at=backup:latest", cookie=cookie) and list(tmp_path.glob("state/restores/*"))
+                )
             )
 
     assert not list(tmp_path.glob("state/restores/*"))

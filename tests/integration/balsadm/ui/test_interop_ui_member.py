@@ -31,19 +31,19 @@ def pages() -> Iterator[tuple[Member, Pages]]:
 
 
 def cookie_of(pages: Pages, body: str) -> str:
-    response = pages.ask("/", "POST", body, origin=pages.address.rstrip("/"))
+    response = pages.request("/", "POST", body, origin=pages.address.rstrip("/"))
     return response.headers.get("set-cookie", "").partition(";")[0]
 
 
 def test_ui_of_a_member_is_disabled_by_default() -> None:
     with Member() as member:
-        assert Pages(f"{member.url}/", "").ask("/keys").status == 404
+        assert Pages(f"{member.url}/", "").request("/keys").status == 404
 
 
 def test_ui_of_a_member_applies_the_permissions_of_the_visitor(pages: tuple[Member, Pages]) -> None:
     member, site = pages
-    guest = site.ask("/").headers["set-cookie"].partition(";")[0]
-    assert "closed/" in site.ask("/keys?prefix=/", cookie=guest).text
+    guest = site.request("/").headers["set-cookie"].partition(";")[0]
+    assert "closed/" in site.request("/keys?prefix=/", cookie=guest).text
 
     async def turn_on_users(client: Client) -> None:
         for name in ("root", "reader"):
@@ -56,15 +56,15 @@ def test_ui_of_a_member_applies_the_permissions_of_the_visitor(pages: tuple[Memb
 
     member.call(turn_on_users)
 
-    assert "Log in" in site.ask("/keys", cookie=guest).text, "who came in before there were users has to say who it is"
+    assert "Log in" in site.request("/keys", cookie=guest).text, "a session without a user has ended"
     assert not cookie_of(site, "user=reader&password=guessed")
     reader = cookie_of(site, "user=reader&password=secret")
-    assert "/key?key=/open/key" in site.ask("/keys?prefix=/open/", cookie=reader).text
-    closed = site.ask("/key?key=/closed/key", cookie=reader)
+    assert "/key?key=/open/key" in site.request("/keys?prefix=/open/", cookie=reader).text
+    closed = site.request("/key?key=/closed/key", cookie=reader)
     assert "permission denied" in closed.text
     root = cookie_of(site, "user=root&password=secret")
-    assert "<pre" in site.ask("/key?key=/closed/key", cookie=root).text
-    assert "read-only" in site.ask("/rollback?key=/open/key&to=2", cookie=root).text
+    assert "<pre" in site.request("/key?key=/closed/key", cookie=root).text
+    assert "read-only" in site.request("/rollback?key=/open/key&to=2", cookie=root).text
 
 
 def test_ui_of_a_member_does_not_bypass_client_certificates(tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_ui_of_a_member_does_not_bypass_client_certificates(tmp_path: Path) -> N
     address = f"http://127.0.0.1:{port.number}"
     files = [f"--cert-file={tmp_path}/cert", f"--key-file={tmp_path}/key", f"--trusted-ca-file={tmp_path}/ca.pem"]
     with Member(f"--listen-ui-urls={address}", "--client-cert-auth", *files):
-        response = Pages(f"{address}/", "").ask("/keys")
+        response = Pages(f"{address}/", "").request("/keys")
         assert "set-cookie" not in response.headers
         assert "requires client certificates" in response.text
     port.release()
@@ -87,9 +87,9 @@ def test_ui_of_a_member_refuses_unauthenticated_visitors_and_uses_the_browser_la
     pages: tuple[Member, Pages],
 ) -> None:
     site = pages[1]
-    assert site.ask("/", host="example.com").status == 421
-    assert site.ask("/", origin="http://example.com").status == 403
-    assert 'lang="zh"' in site.ask("/", accept_language="fr, zh-CN;q=0.8, en;q=0.5").text
+    assert site.request("/", host="example.com").status == 421
+    assert site.request("/", origin="http://example.com").status == 403
+    assert 'lang="zh"' in site.request("/", accept_language="fr, zh-CN;q=0.8, en;q=0.5").text
 
 
 @pytest.mark.long

@@ -19,6 +19,6 @@ def test_the_keys_of_the_survivor_are_shown_with_a_warning(tmp_path):
         other.stop()
 
         for path, expected in (("/keys", "lantern"), ("/key?key=lantern", "harbour")):
-            text = html.unescape(pages.ask(path, Cookie=cookie).text)
+            text = html.unescape(pages.request(path, Cookie=cookie).text)
             assert expected in text
             assert Texts("en")("ui.unconfirmed") in text

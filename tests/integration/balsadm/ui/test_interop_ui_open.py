@@ -21,7 +21,7 @@ from tests.kit.certs.authority import Authority
 NAME = socket.gethostname()
 
 
-def leads_here() -> bool:
+def resolves_to_loopback() -> bool:
     try:
         return socket.gethostbyname(NAME).startswith("127.") and NAME != "localhost"
     except OSError:
@@ -30,7 +30,7 @@ def leads_here() -> bool:
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not leads_here(), reason="the name of this machine is no loopback address"),
+    pytest.mark.skipif(not resolves_to_loopback(), reason="the name of this machine is no loopback address"),
 ]
 
 
@@ -46,7 +46,7 @@ def certificate(tmp_path: Path) -> list[str]:
 
 
 @pytest.fixture(autouse=True)
-def own_places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_LANG", "en")
 
@@ -82,23 +82,23 @@ def test_ui_remote_access_applies_the_permissions_of_the_user(certificate: list[
         flags += ("--command-timeout=60s",)  # Checking a password takes seconds on a busy machine.
         with balsadm_ui(tmp_path, *flags, listen=f"{NAME}:0") as pages:
             own = {"origin": pages.address.rstrip("/")}
-            assert "set-cookie" not in pages.ask("/", "POST", "user=reader&password=wrong", **own).headers
-            came_in = pages.ask("/", "POST", "user=reader&password=secret", **own)
-            assert "Secure" in came_in.headers["set-cookie"].split("; ")
-            own["cookie"] = came_in.headers["set-cookie"].partition(";")[0]
+            assert "set-cookie" not in pages.request("/", "POST", "user=reader&password=wrong", **own).headers
+            login = pages.request("/", "POST", "user=reader&password=secret", **own)
+            assert "Secure" in login.headers["set-cookie"].split("; ")
+            own["cookie"] = login.headers["set-cookie"].partition(";")[0]
 
-            assert "/key?key=/open/key" in pages.ask("/keys?prefix=/open/", **own).text
-            assert "permission denied" in pages.ask("/keys?prefix=/closed/", **own).text
+            assert "/key?key=/open/key" in pages.request("/keys?prefix=/open/", **own).text
+            assert "permission denied" in pages.request("/keys?prefix=/closed/", **own).text
             for path in ("/backups", "/findings"):
-                assert pages.ask(path, **own).status == 404
+                assert pages.request(path, **own).status == 404
             for when in ("backup:latest", f"file:{member.data_dir}"):
-                assert "is not a valid revision" in pages.ask(f"/key?key=/closed/key&at={when}", **own).text
-            assert "set-cookie" in pages.ask("/leave", "POST", "x=", **own).headers
-            assert "Log in" in pages.ask("/keys", **own).text
+                assert "is not a valid revision" in pages.request(f"/key?key=/closed/key&at={when}", **own).text
+            assert "set-cookie" in pages.request("/leave", "POST", "x=", **own).headers
+            assert "Log in" in pages.request("/keys", **own).text
 
-            came_in = pages.ask("/", "POST", "user=reader&password=secret", **own)
-            own["cookie"] = came_in.headers["set-cookie"].partition(";")[0]
-            assert "/open/key" in pages.ask("/keys?prefix=/open/", **own).text
+            login = pages.request("/", "POST", "user=reader&password=secret", **own)
+            own["cookie"] = login.headers["set-cookie"].partition(";")[0]
+            assert "/open/key" in pages.request("/keys?prefix=/open/", **own).text
             with SyncClient([member.url], user="root", password="secret", timeout=60) as root:
                 root.auth.user_change_password("reader", "other")
-            assert 'class="login"' in pages.ask("/keys?prefix=/open/", **own).text, "the cached list is closed, too"
+            assert 'class="login"' in pages.request("/keys?prefix=/open/", **own).text, "the cached list is closed, too"

@@ -45,7 +45,7 @@ def test_ui_stays_usable_with_a_million_keys(server: Callable[[], Program], tmp_
         asyncio.run(fill(member.client_url))
         with balsadm_ui(tmp_path, "--endpoints", member.client_url) as pages, Browser() as browser:
             browser.set()
-            browser.open(pages.way_in)
+            browser.open(pages.login_url)
             browser.until("location.search === '' && !!document.querySelector('.cards')")
 
             for script in (True, False):

@@ -26,17 +26,17 @@ def test_the_page_refuses_to_fill_the_quota_and_counts_and_undoes_a_partial_resu
 
             def confirm(plan):
                 plan_id = re.search(r'name="plan" value="([^"]+)"', plan.text)[1]
-                return html.unescape(pages.ask("/rollback", "POST", f"plan={plan_id}&name=prod", **headers).text)
+                return html.unescape(pages.request("/rollback", "POST", f"plan={plan_id}&name=prod", **headers).text)
 
             for value in ("old", "new"):
                 revisions = [member.put(f"/app/{name}", value) for name in "abc"]
-            plan = pages.ask(f"/rollback?prefix=/app/&to={revisions[0] - 1}", **headers)
+            plan = pages.request(f"/rollback?prefix=/app/&to={revisions[0] - 1}", **headers)
             member.put("/app/c", "client")
             result = confirm(plan)
             assert "Partially completed" in result and "earlier state of 2 keys" in result
 
             member.put("/app/later", "client")
-            confirm(pages.ask(re.search(r'href="(/rollback[^"]+)"', result)[1], **headers))
+            confirm(pages.request(re.search(r'href="(/rollback[^"]+)"', result)[1], **headers))
             assert [member.get(f"/app/{name}") for name in ("a", "b", "c", "later")] == [b"new"] * 2 + [b"client"] * 2
 
             with Client([member.endpoint]) as client:
@@ -44,17 +44,17 @@ def test_the_page_refuses_to_fill_the_quota_and_counts_and_undoes_a_partial_resu
                     revision = client.kv.put(key, "up", lease=client.lease.grant(ttl_s).ID).header.revision
                 for key in ("/services/short", "/services/long"):
                     client.kv.delete(key)
-            result = confirm(pages.ask(f"/rollback?prefix=/services/&to={revision}", **headers))
+            result = confirm(pages.request(f"/rollback?prefix=/services/&to={revision}", **headers))
             assert "The lease of /services/short has not expired" in result
             assert "returns with its lease: /services/long" in result
 
             revisions = [member.put(f"/orders/{number}", "x" * 100_000) for number in range(12)]
             member.call(lambda client: client.kv.delete("/orders/", prefix=True))
             member.call(lambda client: client.maintenance.defragment())  # the size then includes all writes
-            refusal = pages.ask(f"/rollback?prefix=/orders/&to={revisions[-1]}", **headers)
+            refusal = pages.request(f"/rollback?prefix=/orders/&to={revisions[-1]}", **headers)
             assert (refusal.status, "quota-backend-bytes=" in refusal.text) == (400, True)
 
-            hint = pages.ask(f"/rollback?key=/registry/namespaces/shop&to={revisions[-1]}", **headers)
+            hint = pages.request(f"/rollback?key=/registry/namespaces/shop&to={revisions[-1]}", **headers)
             assert "k8s undo namespace shop" in hint.text
 
 
@@ -87,7 +87,7 @@ def test_the_page_and_the_command_make_the_same_plan_or_refusal(tmp_path, monkey
             cookie = pages.log_in()
             for point, count in missing_counts.items():
                 command = balsadm("rollback", "/app/", "--to", point, "-C", "prod", "--dry-run", "-w", "json").json
-                page = pages.ask(f"/rollback?prefix=/app/&to={point}", cookie=cookie).text
+                page = pages.request(f"/rollback?prefix=/app/&to={point}", cookie=cookie).text
                 shown = html.unescape(re.sub("<[^>]+>", "", page))
 
                 assert command["result"].get("missing") == count, point

@@ -22,10 +22,10 @@ def call_at(host, request):
 
 def plan_rollback(pages, cookie, key, revision):
     """Returns the function that confirms the plan, and returns the resulting page."""
-    page = pages.ask(f"/rollback?key={key}&to={revision}", cookie=cookie).text
+    page = pages.request(f"/rollback?key={key}&to={revision}", cookie=cookie).text
     plan_id = re.search(r'name="plan" value="([^"]+)"', page)[1]
     headers = {"cookie": cookie, "origin": pages.address.rstrip("/")}
-    return lambda: html.unescape(pages.ask("/rollback", "POST", f"plan={plan_id}&name=prod", **headers).text)
+    return lambda: html.unescape(pages.request("/rollback", "POST", f"plan={plan_id}&name=prod", **headers).text)
 
 
 def test_a_rollback_is_refused_once_the_endpoints_lead_to_two_clusters(tmp_path, monkeypatch):

@@ -52,7 +52,7 @@ def test_ui_listing_pages_show_each_entry_once_in_both_directions(keys: list[byt
         starts.append(level.after)
 
     assert [count for _, count in forth] == list(wanted.values())
-    assert all(name.startswith(folder) for (name, _), folder in zip(forth, wanted, strict=True))
+    assert all(name.startswith(directory) for (name, _), directory in zip(forth, wanted, strict=True))
     for before, here in pairwise(starts[1:]):
         assert listing.level(prefix, here, size).before == before
 
@@ -68,7 +68,7 @@ def test_ui_listing_collapses_a_directory_with_a_single_subdirectory() -> None:
 
 
 def test_ui_listing_in_progress_covers_only_the_prefixes_already_read() -> None:
-    async def look() -> None:
+    async def check() -> None:
         listing = listing_of([b"/a/1", b"/b/1"])
         listing.reading = asyncio.get_running_loop().create_future()
         assert listing.covers(b"/a/")
@@ -77,4 +77,4 @@ def test_ui_listing_in_progress_covers_only_the_prefixes_already_read() -> None:
         listing.reading.set_result(None)
         assert listing.covers(b"/b/")
 
-    asyncio.run(look())
+    asyncio.run(check())

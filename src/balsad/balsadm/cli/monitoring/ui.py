@@ -17,7 +17,8 @@ from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.survey.member_search.silent_cluster import recorded_members
-from balsad.balsadm.ui.data_source import ClusterDataSource, ClusterSamples
+from balsad.balsadm.ui.cluster_samples import ClusterSamples
+from balsad.balsadm.ui.data_source import ClusterDataSource
 from balsad.balsadm.ui.site import Site
 from balsad.balsadm.ui.visitor import Visitor
 from balsad.client import Client
@@ -78,7 +79,7 @@ async def _serve(context: Context, host: str, port: int) -> None:
     client = await without_foreign_endpoints(client, context.session.connection.endpoints, context.session.recorded_id)
     source = ClusterDataSource(context, client)
     try:
-        is_there = await _connect(context, client, address if is_open else "")
+        is_connected = await _connect(context, client, address if is_open else "")
         server = RpcServer(limits=Limits(), scheduler=asyncio.get_running_loop())
         server.serves_grpc = False
         with os_errors_as("ui-listen", code=USAGE, address=address):
@@ -87,15 +88,15 @@ async def _serve(context: Context, host: str, port: int) -> None:
         samples = ClusterSamples(context.session.connection, client, context.text)
         site = _site(context, client, source, samples, f"balsadm-{port}", is_open=is_open)
         server.http = site.handle
-        if not is_there:
+        if not is_connected:
             context.output.note("ui.silent-start")
         _announce(
             context, site, f"{'https' if tls else 'http'}://{address.rpartition(':')[0]}:{port}/", is_open=is_open
         )
         try:
-            while not is_there:
+            while not is_connected:
                 await asyncio.sleep(RETRY_S)
-                is_there = await _connect(context, client, "")
+                is_connected = await _connect(context, client, "")
             # Nothing may be changed before the cluster is known to be the right one.
             site.may_change = context.flags.on("allow-changes")
             await asyncio.Event().wait()
@@ -144,7 +145,7 @@ def _site(
         cookie=cookie,
     )
     if not is_open:
-        operator = Visitor(client, asks_as=context.session.connection.user_name)
+        operator = Visitor(client, etcd_user=context.session.connection.user_name)
         operator.seen = tuple(recorded_members(context, ""))
         operator.check_write_target = partial(_check_write_target, context, context.session.connection, client)
         operator.read_quota = partial(read_quota_bytes, context.session.connection)

@@ -1,135 +1,171 @@
 "use strict";
-// Renews the page while it is looked at: what `data-renew` says in seconds. Everything works without.
+// Refreshes the page every `data-refresh` seconds, and warns when it is out of date. Pages also work without it.
 (() => {
-  const PATIENCE_MS = 5000;
-  const ASK_MS = 10000;
-  let timer = 0;
-  let failures = 0;
+  const CHECK_MS = 3000;
+  const STALE_MS = 9000;
+  const REQUEST_MS = 60000;
+  const main = document.getElementById("main");
 
-  // What the person is doing stays as it is: typing, marking text, a list that was unfolded, the place on the page.
-  const isBusy = () => {
-    const active = document.activeElement;
-    const marked = document.getSelection();
-    return document.hidden || (active && active.matches("input, textarea")) || (marked && !marked.isCollapsed);
+  // ---- updating the page in place, which preserves the selection, typed text, focus and scroll positions
+
+  // Nodes with the same identity show the same thing. A link or a command never turns into another one.
+  const identity = (node) => {
+    if (!(node instanceof Element)) return node.nodeName;
+    const target = node.getAttribute("name") ?? node.getAttribute("href") ?? node.querySelector(":scope > .k a")?.href;
+    const text = node.matches("code") ? node.textContent : "";
+    return JSON.stringify([node.nodeName, node.classList[0], node.dataset.id ?? target, text]);
   };
 
-  // The same element in the new page: by its path from `main`.
-  const pathTo = (element, top) => {
-    const steps = [];
-    for (let at = element; at && at !== top; at = at.parentElement) {
-      steps.unshift(Array.prototype.indexOf.call(at.parentElement.children, at));
+  // Maps new nodes to the old ones that they update: a longest common subsequence that prefers unchanged nodes.
+  const match = (oldNodes, newNodes) => {
+    const [oldIds, newIds] = [oldNodes.map(identity), newNodes.map(identity)];
+    const best = Array.from({ length: oldNodes.length + 1 }, () => new Uint32Array(newNodes.length + 1));
+    for (let i = oldNodes.length - 1; i >= 0; i--) {
+      for (let j = newNodes.length - 1; j >= 0; j--) {
+        const paired = oldIds[i] !== newIds[j] ? 0 : best[i + 1][j + 1] + (oldNodes[i].isEqualNode(newNodes[j]) ? 3 : 1);
+        best[i][j] = Math.max(paired, best[i + 1][j], best[i][j + 1]);
+      }
     }
-    return steps;
+    const pairs = new Map();
+    for (let i = 0, j = 0; best[i][j] > 0; ) {
+      if (best[i][j] === best[i + 1][j]) i++;
+      else if (best[i][j] === best[i][j + 1]) j++;
+      else pairs.set(newNodes[j++], oldNodes[i++]);
+    }
+    return pairs;
   };
-  const follow = (steps, top) => steps.reduce((at, step) => at && at.children[step], top);
 
-  // What is shown is old: it says since when, and turns grey. `data-lost` has the sentence, with the page's own time.
-  const tellLost = (isLost) => {
-    const main = document.getElementById("main");
-    const told = document.getElementById("lost");
-    main.classList.toggle("old", isLost);
-    if (isLost && !told && main.dataset.lost) {
+  // Replaces only the characters that differ, so that a selection of the others stays.
+  const updateText = (node, text) => {
+    const shorter = Math.min(node.length, text.length);
+    let [start, end] = [0, 0];
+    while (start < shorter && node.data[start] === text[start]) start++;
+    while (end < shorter - start && node.data.at(-1 - end) === text.at(-1 - end)) end++;
+    node.replaceData(start, node.length - start - end, text.slice(start, text.length - end));
+  };
+
+  const updateAttributes = (element, source) => {
+    for (const name of new Set([...element.getAttributeNames(), ...source.getAttributeNames()])) {
+      const value = source.getAttribute(name);
+      if (name === "open" || value === element.getAttribute(name)) continue; // the user opens and closes <details>
+      if (value === null) element.removeAttribute(name);
+      else element.setAttribute(name, value);
+    }
+  };
+
+  const update = (node, source) => {
+    if (node.isEqualNode(source)) return;
+    if (!(node instanceof Element)) return updateText(node, source.data);
+    updateAttributes(node, source);
+    const [oldNodes, newNodes] = [[...node.childNodes], [...source.childNodes]];
+    const pairs = match(oldNodes, newNodes);
+    const retained = new Set(pairs.values());
+    for (const child of oldNodes) if (!retained.has(child)) child.remove();
+    let next = node.firstChild;
+    for (const child of newNodes) {
+      if (pairs.has(child)) {
+        update(next, child);
+        next = next.nextSibling;
+      } else {
+        node.insertBefore(child, next);
+      }
+    }
+  };
+
+  // ---- refreshing
+
+  let refreshedAt = Date.now();
+  let confirmedAt = Date.now();
+  let hasFailed = false;
+  let isRequesting = false;
+  let timer = 0;
+
+  // An outdated page turns grey, below the sentence in `data-lost`, which has the time of its content.
+  const showStaleness = () => {
+    const isStale = hasFailed || Date.now() - confirmedAt > STALE_MS;
+    const banner = document.getElementById("lost");
+    main.classList.toggle("old", isStale);
+    if (isStale && !banner) {
       const line = document.createElement("p");
       line.id = "lost";
       line.setAttribute("role", "alert");
       line.textContent = main.dataset.lost;
       main.before(line);
-    } else if (!isLost && told) {
-      told.remove();
+    } else if (!isStale) {
+      banner?.remove();
     }
   };
 
-  const renew = async () => {
-    const old = document.getElementById("main");
-    if (!isBusy()) {
-      const late = setTimeout(() => tellLost(true), PATIENCE_MS);
-      try {
-        const answer = await fetch(location.href, { credentials: "same-origin", cache: "no-store" });
-        const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-        clearTimeout(late);
-        const fresh = page.getElementById("main");
-        const isLost = answer.status === 502 && old.dataset.status !== "502";
-        if (fresh && !isLost && !isBusy()) {
-          replace(old, document.adoptNode(fresh));
-          document.title = page.title;
-        }
-        tellLost(isLost);
-        failures = 0;
-      } catch {
-        clearTimeout(late);
-        tellLost(true);
-        failures += 1;
-      }
-    }
-    plan();
+  const get = (url) => fetch(url, { cache: "no-store", signal: AbortSignal.timeout(REQUEST_MS) });
+
+  // Returns false if the cluster did not respond. The page then keeps its last content.
+  const refresh = async () => {
+    const response = await get(location.href);
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    const newMain = page.getElementById("main");
+    if (!newMain || (response.status === 502 && main.dataset.status !== "502")) return false;
+    update(main, newMain);
+    document.title = page.title;
+    refreshedAt = Date.now();
+    return true;
   };
 
-  // A page that does not change only asks whether the cluster still answers.
-  const ask = async () => {
-    if (!document.hidden) {
-      const late = setTimeout(() => tellLost(true), PATIENCE_MS);
-      try {
-        tellLost((await fetch("/alive", { credentials: "same-origin", cache: "no-store" })).status === 502);
-      } catch {
-        tellLost(true);
-      }
-      clearTimeout(late);
+  const refreshMs = () => 1000 * Number(main.dataset.refresh ?? Infinity);
+
+  // Between refreshes, and on a page without any, this only checks that the cluster still responds.
+  const check = async () => {
+    if (isRequesting || document.hidden) return;
+    isRequesting = true;
+    try {
+      const isDue = Date.now() - refreshedAt >= refreshMs();
+      hasFailed = !(isDue ? await refresh() : (await get("/alive")).status === 204);
+    } catch {
+      hasFailed = true;
     }
-    plan();
+    if (!hasFailed) confirmedAt = Date.now();
+    isRequesting = false;
+    showStaleness();
+    schedule();
   };
 
-  const replace = (old, fresh) => {
-    const active = old.contains(document.activeElement) ? pathTo(document.activeElement, old) : null;
-    const unfolded = [...old.querySelectorAll("details[open]")].map((one) => pathTo(one, old));
-    const moved = [...old.querySelectorAll(".wide, pre")]
-      .filter((one) => one.scrollLeft || one.scrollTop)
-      .map((one) => [pathTo(one, old), one.scrollLeft, one.scrollTop]);
-    old.replaceWith(fresh);
-    for (const steps of unfolded) {
-      const same = follow(steps, fresh);
-      if (same && same.matches("details")) same.open = true;
-    }
-    for (const [steps, left, top] of moved) {
-      const same = follow(steps, fresh);
-      if (same) same.scrollTo(left, top);
-    }
-    if (active) {
-      const same = follow(active, fresh);
-      if (same) same.focus({ preventScroll: true });
-    }
-  };
-
-  // Where nobody answers, it is asked less and less often: up to once in a minute.
-  const plan = () => {
+  const schedule = () => {
     clearTimeout(timer);
-    const seconds = Number(document.getElementById("main").dataset.renew);
-    if (seconds) timer = setTimeout(renew, 1000 * Math.min(60, seconds * 2 ** failures));
-    else if (document.querySelector("nav [aria-current=page]")) timer = setTimeout(ask, ASK_MS);
+    const dueInMs = refreshedAt + refreshMs() - Date.now();
+    timer = setTimeout(check, hasFailed ? CHECK_MS : Math.min(CHECK_MS, dueInMs));
   };
 
-  // Copies what `data-copy` names: a button that only the script shows.
+  if (main.dataset.refresh || document.querySelector("nav [aria-current=page]")) {
+    setInterval(showStaleness, 250);
+    document.addEventListener("visibilitychange", () => {
+      showStaleness();
+      check();
+    });
+    schedule();
+  }
+
+  // ---- the Copy button
+
+  // `data-copy` is the text as JSON, because HTML cannot hold every character.
   const copy = async (button) => {
-    const text = document.querySelector(button.dataset.copy).textContent;
+    const text = JSON.parse(button.dataset.copy);
     try {
       await navigator.clipboard.writeText(text);
     } catch {
-      const field = document.createElement("textarea");
-      field.value = text;
-      document.body.append(field);
-      field.select();
+      const fill = (event) => {
+        event.clipboardData.setData("text/plain", text);
+        event.preventDefault();
+      };
+      document.addEventListener("copy", fill, { once: true });
       document.execCommand("copy");
-      field.remove();
     }
-    const said = button.textContent;
+    if (button.textContent === button.dataset.done) return;
+    const label = button.textContent;
     button.textContent = button.dataset.done;
-    setTimeout(() => (button.textContent = said), 1500);
+    setTimeout(() => (button.textContent = label), 1500);
   };
   document.addEventListener("click", (event) => {
     const button = event.target.closest("[data-copy]");
     if (button) copy(button);
   });
-
   document.documentElement.classList.add("scripted");
-  document.addEventListener("visibilitychange", plan);
-  plan();
 })();

@@ -1,0 +1,171 @@
+"""Opens earlier states of the keys, named as for `--at`, and keeps their db files open while they are being viewed.
+
+Each open file has a stable name, which the links of a page use:
+
+    requested            stable name
+    backup:latest        backup:20270105T120000Z@4711     resolved again for every request
+    2h, or a revision    the same, or a revision of the running cluster, which needs no file
+    file:snap.db         file:/srv/snap.db                opened again if the file has changed
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.history.data_dir import member_around, member_dir
+from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.points import BACKUP, FILE, state_in, time_of_stored
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.texts import Note
+from balsad.balsadm.ui.visit import OpenedState, split_point
+from balsad.client import Client
+
+T = TypeVar("T")
+IDLE_S: Final = 600.0
+"""How long a file stays open after its last use; reopening a backup means fetching it again."""
+FILES_MAX: Final = 2
+
+
+@dataclass(slots=True)
+class _OpenFile:
+    """A db file, and the states that were read from it."""
+
+    stable_name: str
+    state: FileState
+    """The state that `stable_name` means."""
+    notes: Sequence[Note]
+    resources: ExitStack
+    is_unchanged: Callable[[], bool]
+    earlier_states: dict[int, FileState] = field(default_factory=dict)
+    """By revision."""
+    idle_timer: asyncio.TimerHandle | None = None
+
+    @property
+    def source_name(self) -> str:
+        """The stable name without a revision."""
+        return split_point(self.stable_name)[0]
+
+    def has_state(self, when: str) -> bool:
+        """Whether `when` is the stable name, or an earlier revision of the same source."""
+        if when == self.stable_name:
+            return True
+        source_name, revision = split_point(when)
+        return source_name == self.source_name and revision is not None and revision <= self.state.revision
+
+
+class PastStates:
+    """A cache of open db files."""
+
+    def __init__(self, context: Context, client: Client) -> None:
+        self._context = context
+        self._client = client
+        self._files: list[_OpenFile] = []
+        """The most recently used last."""
+        self._lock = asyncio.Lock()
+
+    async def open(self, when: str, about: bytes) -> OpenedState:
+        """Open the state that `when` names; `about` is a key that will be read. Raises Problem."""
+        # A fetched backup is cached even if the request was cancelled.
+        return await asyncio.shield(self._open(when, about))
+
+    async def _open(self, when: str, about: bytes) -> OpenedState:
+        if when.startswith(FILE) and when != FILE:
+            when = FILE + os.path.abspath(when.removeprefix(FILE))
+        async with self._lock:
+            if (file := self._find_cached(when)) is not None:
+                self._mark_used(file)
+                return await self._select_state(file, when)
+            opened = await asyncio.to_thread(self._open_uncached, when, about)
+            if isinstance(opened, OpenedState):
+                return opened
+            self._mark_used(opened)
+            return OpenedState(opened.state, opened.notes, opened.stable_name, opened.is_unchanged)
+
+    def _find_cached(self, when: str) -> _OpenFile | None:
+        for file in self._files:
+            if not file.is_unchanged():
+                self._close_file(file)
+        return next((file for file in reversed(self._files) if file.has_state(when)), None)
+
+    async def _select_state(self, file: _OpenFile, when: str) -> OpenedState:
+        _, revision = split_point(when)
+        if revision is None or when == file.stable_name:
+            return OpenedState(file.state, file.notes, when, file.is_unchanged)
+        if revision not in file.earlier_states:
+            file.earlier_states[revision] = await asyncio.to_thread(self._open_earlier, file, revision)
+        return OpenedState(file.earlier_states[revision], file.notes, when, file.is_unchanged)
+
+    def _open_earlier(self, file: _OpenFile, revision: int) -> FileState:
+        """Open an earlier revision in an open file. Blocks."""
+        state = file.resources.enter_context(closing(file.state.earlier(revision)))
+        if file.source_name.startswith(BACKUP):
+            with closing(SilentContext(self._context)) as silent:
+                try:
+                    state.time_s = time_of_stored(silent.sources, file.source_name.removeprefix(BACKUP), revision)
+                except Problem as problem:  # the command would refuse this point, but it can be viewed
+                    state.defect, state.time_s = problem, None
+        return state
+
+    def _open_uncached(self, when: str, about: bytes) -> _OpenFile | OpenedState:
+        """Open a file, or a state of the running cluster, which needs none. Blocks."""
+        is_unchanged = _change_detector(when)  # before the file is read, so that no change is missed
+        with closing(SilentContext(self._context)) as silent, ExitStack() as resources:
+            state = state_in(resources, silent.sources, when, about)
+            if isinstance(state, LiveState):
+                return OpenedState(state.through(self._client), silent.output.notes, str(state.revision))
+            assert isinstance(state, FileState)
+            state.offload = partial(_run_in_thread, asyncio.Lock())
+            stable_name = when if when.startswith(FILE) else f"{BACKUP}{silent.output.result['backup']}"
+            return _OpenFile(stable_name, state, silent.output.notes, resources.pop_all(), is_unchanged)
+        raise AssertionError("neither context manager suppresses an error")
+
+    def _mark_used(self, file: _OpenFile) -> None:
+        """Keep a file open for IDLE_S from now, and close the least recently used one if there are too many."""
+        if file.idle_timer is not None:
+            file.idle_timer.cancel()
+        file.idle_timer = asyncio.get_running_loop().call_later(IDLE_S, self._close_file, file)
+        self._files = [*(other for other in self._files if other is not file), file]
+        for evicted in self._files[:-FILES_MAX]:
+            self._close_file(evicted)
+
+    def _close_file(self, file: _OpenFile) -> None:
+        self._files = [other for other in self._files if other is not file]
+        file.resources.close()
+
+    def close(self) -> None:
+        for file in self._files:
+            self._close_file(file)
+
+
+async def _run_in_thread(lock: asyncio.Lock, query: Callable[[], T]) -> T:
+    async with lock:
+        return await asyncio.to_thread(query)
+
+
+def _change_detector(when: str) -> Callable[[], bool]:
+    """Return a function that is true as long as the source is as it is now. A backup never changes."""
+    if not when.startswith(FILE):
+        return lambda: True
+    path = split_point(when)[0].removeprefix(FILE)
+    original = _fingerprint(path)
+    return lambda: _fingerprint(path) == original
+
+
+def _fingerprint(path: str) -> dict[Path, tuple[int, ...]]:
+    """The inode, size and times of a file, or of all files of the data dir that it is or belongs to."""
+    fingerprint: dict[Path, tuple[int, ...]] = {}
+    with suppress(OSError, ValueError):  # opening the path reports this
+        member = member_dir(path) or member_around(path)
+        for file in [Path(path)] if member is None else Path(member).glob("*/*"):
+            status = file.stat()
+            fingerprint[file] = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+    return fingerprint
