@@ -39,7 +39,8 @@ def measure(browser: Browser, directory: Path, url: str, server_pid: int, page: 
     """Open a page in a newly started UI."""
     with balsadm_ui(directory, "--endpoints", url) as pages:
         browser.open(pages.login_url)
-        browser.until("!!document.querySelector('.cards')")
+        # Until the checks of the Overview have finished, it refreshes every second.
+        browser.until("document.getElementById('main')?.dataset.refresh > 1")
         with Meter([server_pid, pages.pid]) as meter:
             browser.open(pages.address + page)
             browser.until("!!document.querySelector('tbody a')")

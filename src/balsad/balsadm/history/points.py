@@ -336,7 +336,7 @@ def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, firs
     """Name the revisions from `first` to `last` that neither the segments nor the cluster have. Raises Problem."""
     if not changes.missing(first, last):
         return
-    oldest_live = sources.session.call(first_revision(sources.session.client, about, last + 1))
+    oldest_live = sources.session.call(first_revision(sources.session.client, about or b"\0", last + 1))
     for gap in changes.missing(first, oldest_live - 1):
         sources.output.add_note("past.changes-missing", first=gap.first, last=gap.last)
 

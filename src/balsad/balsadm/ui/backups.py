@@ -48,7 +48,7 @@ async def page(visit: Visit) -> Page:
     texts, title = visit.texts, visit.texts("ui.tab.backups")
     assert visit.source is not None, "the page exists only with a data source"
     try:
-        listing = await visit.source.backups()
+        listing = await visit.source.backups(prefers_fresh=True)
     except Problem as problem:
         text = texts("ui.backups.unreadable", reason=texts(f"problem.{problem.id}", **problem.facts))
         return titled(title, notice(text, "bad"), refresh_s=REFRESH_S, status=400)
@@ -76,7 +76,7 @@ def _find_gaps(listing: BackupListing) -> list[Gap]:
     gaps = [
         Gap(earlier.last_ms // 1000, math.ceil(later.first_ms / 1000)) for earlier, later in pairwise(listing.periods)
     ]
-    if listing.periods and not listing.reaches_present:
+    if listing.periods and listing.ends_before_present:
         start_s = listing.periods[-1].last_ms // 1000
         gaps.append(Gap(start_s, max(start_s, math.ceil(listing.listed_at.timestamp())), is_open=True))
     return gaps
@@ -134,10 +134,11 @@ def _ranges(texts: Texts, listing: BackupListing, gaps: Sequence[Gap]) -> Child:
         label = texts("timeline.current", timeline=timeline.label) if timeline.is_current else timeline.label
         name = texts("ui.backups.timeline", timeline=label, reason=texts(f"timeline.reason-{timeline.reason}"))
         track = tag("rect", width="100%", height="100%", class_="track")
-        spans = [_range(texts, span, axis) for span in timeline.times]
-        # A gap is drawn over the ranges, on the timeline that it follows.
+        # A gap is drawn on the timeline that it follows: over the ranges, and below single full backups.
+        spans = [_range(texts, span, axis) for span in timeline.times if span.first_ms < span.last_ms]
         ends_s = {span.last_ms // 1000 for span in timeline.times}
         spans += [_gap(texts, gap, axis) for gap in gaps if gap.start_s in ends_s]
+        spans += [_range(texts, span, axis) for span in timeline.times if span.first_ms == span.last_ms]
         kind = "good" if timeline.is_current else "sub"
         bars.append(join(tag("h3", name), tag("svg", track, spans, class_=kind, role="group", aria_label=name)))
     return join(
@@ -165,7 +166,8 @@ def _gap(texts: Texts, gap: Gap, axis: TimeAxis) -> Markup:
 
 def _mark(axis: TimeAxis, start_s: float, end_s: float, title: str, kind: str) -> Markup:
     left, right = 100 * axis.position(start_s), 100 * axis.position(end_s)
-    width = max(MARK_PERCENT_MIN, right - left)
+    # A gap is wider than a single backup at its edge, which would otherwise hide it.
+    width = max(MARK_PERCENT_MIN * (2 if kind == "gap" else 1), right - left)
     return tag("rect", tag("title", title), x=f"{left:.2f}%", width=f"{width:.2f}%", height="100%", class_=kind)
 
 

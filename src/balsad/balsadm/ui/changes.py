@@ -110,7 +110,7 @@ def _request_row(visit: Visit, request: WriteRequest) -> list[Child]:
     if keys.is_one_key:
         name = _key_link(keys.prefix)
     else:
-        name = _prefix_link(keys.prefix, revision, revision)
+        name = _prefix_link(visit, keys.prefix, revision, revision)
     deleted = request.by_kind.get("deleted")
     undo = None if deleted is None else _undo_link(visit, deleted, revision, revision)
     return [_time(request.at), badges, name, grouped(keys.count), grouped(revision), undo]
@@ -122,9 +122,10 @@ def _table(visit: Visit, rows: Sequence[Sequence[Child]], ids: Sequence[int]) ->
     return table(visit.texts, columns, [row[: len(columns)] for row in rows], visit.texts("ui.tab.changes"), ids)
 
 
-def _prefix_link(prefix: bytes, first: int, last: int) -> Markup:
+def _prefix_link(visit: Visit, prefix: bytes, first: int, last: int) -> Markup:
     """A link to the keys that the revisions from `first` to `last` have changed."""
-    return tag("a", key_text(prefix), "…", href=link("/changes", prefix=prefix, from_=first - 1, to=last))
+    text = join(key_text(prefix), "…") if prefix else visit.texts("ui.changes.show-keys")
+    return tag("a", text, href=link("/changes", prefix=prefix, from_=first - 1, to=last))
 
 
 def _undo_link(visit: Visit, deleted: KeySpan, first: int, last: int) -> Markup:
@@ -166,7 +167,7 @@ def _deletion_row(visit: Visit, prefix: bytes, deletion: Deletion) -> list[Child
     return [
         _time(datetime.fromtimestamp(deletion.time_ms / 1000, UTC) if deletion.time_ms else None),
         _badge(visit, "deleted"),
-        _prefix_link(prefix, first, last),
+        _prefix_link(visit, prefix, first, last),
         grouped(deletion.count),
         grouped(first) if first == last else f"{grouped(first)} - {grouped(last)}",
         _undo_link(visit, KeySpan(prefix, deletion.count), first, last),

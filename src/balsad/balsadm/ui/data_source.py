@@ -26,7 +26,7 @@ from balsad.balsadm.history.points import search_segments, with_stored, with_sto
 from balsad.balsadm.history.sources import Sources
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.balsadm.invocation.context import Context, SilentContext
-from balsad.balsadm.texts import Note, Texts
+from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.background_result import BackgroundResult
 from balsad.balsadm.ui.feed import WriteRequest
 from balsad.balsadm.ui.past_states import PastStates
@@ -70,7 +70,7 @@ class ClusterDataSource:
         if cluster_state and cluster_state != self._checked_cluster_state:
             self._findings = BackgroundResult(self._run_checks, FINDINGS_REUSE_S)
             self._checked_cluster_state = cluster_state
-        results = await self._findings.get()
+        results = await self._findings.get(prefers_fresh=True)
         if results is not None:
             is_repairing = any(finding["id"] == "repair-runs" for finding in (*results.findings, *results.symptoms))
             self._findings.reuse_s_max = REPAIR_FINDINGS_REUSE_S if is_repairing else FINDINGS_REUSE_S
@@ -100,8 +100,8 @@ class ClusterDataSource:
 
     # ---- backups
 
-    async def backups(self) -> BackupListing | None:
-        return await self._backups.get()
+    async def backups(self, *, prefers_fresh: bool = False) -> BackupListing | None:
+        return await self._backups.get(prefers_fresh=prefers_fresh)
 
     def _list_backups(self) -> BackupListing:
         listed_at = datetime.now(UTC)
@@ -116,7 +116,7 @@ class ClusterDataSource:
             recovery_window=range_note(health),
             timelines=health.timelines,
             periods=health.periods,
-            reaches_present=reaches_present(health),
+            ends_before_present=bool(health.revision) and not reaches_present(health),
             findings=silent.output.findings,
         )
 
@@ -155,5 +155,4 @@ class ClusterDataSource:
         """Run a search, and collect its notes about what it could not read."""
         with closing(SilentContext(self._context)) as silent:
             items = search(silent.sources)
-        notes: list[Note] = silent.output.notes
-        return SearchResult(items, notes)
+        return SearchResult(items, silent.output.notes)

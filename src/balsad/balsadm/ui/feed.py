@@ -13,13 +13,17 @@ from typing import Final
 from balsad.balsadm.cluster.paging import common_start
 from balsad.client import Client
 from balsad.client.messages import Event
-from balsad.errors import CompactedError
+from balsad.errors import CompactedError, RequestError
 
 REQUESTS_MAX: Final = 1000
 IDLE_S: Final = 60.0
 FEEDS_MAX: Final = 4
 HISTORY_REVISIONS: Final = 500
-HISTORY_WAIT_S: Final = 0.5
+FIRST_REVISIONS: Final = 50
+"""The newest part of the history, which is read first: with large requests, the whole takes a second."""
+HISTORY_WAIT_S: Final = 0.75
+BACKFILL_DELAY_S: Final = 0.25
+BACKFILL_S: Final = 30.0
 
 
 @dataclass(slots=True)
@@ -68,7 +72,7 @@ def change_kind(*, is_deletion: bool, version: int) -> str:
 
 
 class Feed:
-    """The latest write requests under a prefix, newest first. It starts with recent history from before `revision`."""
+    """The latest write requests under a prefix. It starts with recent history from before `revision`."""
 
     def __init__(self, client: Client, prefix: bytes, revision: int) -> None:
         self.prefix = prefix
@@ -76,10 +80,17 @@ class Feed:
         self.used = time.monotonic()
         self.count = 0
         """The number of requests since the feed was opened."""
-        self.requests: deque[WriteRequest] = deque(maxlen=REQUESTS_MAX)
+        self._client = client
         self._opened_at = revision
+        self._newer: deque[WriteRequest] = deque(maxlen=REQUESTS_MAX)
+        self._older: deque[WriteRequest] = deque()
         self._has_events = asyncio.Event()
-        self.task = asyncio.ensure_future(self._run(client))
+        self.task = asyncio.ensure_future(self._run())
+
+    @property
+    def requests(self) -> list[WriteRequest]:
+        """Newest first."""
+        return [*self._newer, *self._older][:REQUESTS_MAX]
 
     async def wait_for_history(self) -> None:
         """Give the history a moment to arrive. etcd sends nothing if there is none."""
@@ -87,33 +98,47 @@ class Feed:
             await asyncio.wait_for(self._has_events.wait(), HISTORY_WAIT_S)
         self._has_events.set()
 
-    async def _run(self, client: Client) -> None:
-        start = max(1, self._opened_at - HISTORY_REVISIONS)
-        while True:
+    async def _run(self) -> None:
+        boundary = max(1, self._opened_at - FIRST_REVISIONS)
+        backfill = asyncio.ensure_future(self._backfill(boundary))
+        try:
+            await self._watch(self._newer, boundary, None)
+        finally:
+            backfill.cancel()
+
+    async def _backfill(self, end: int) -> None:
+        """Read the history before the revision `end`. A watch does not report where that ends if no event follows."""
+        await asyncio.sleep(BACKFILL_DELAY_S)
+        with suppress(TimeoutError, RequestError):  # the other watch gets the same error, and reports it
+            async with asyncio.timeout(BACKFILL_S):
+                await self._watch(self._older, max(1, self._opened_at - HISTORY_REVISIONS), end)
+
+    async def _watch(self, requests: deque[WriteRequest], start: int, end: int | None) -> None:
+        """Collect the requests from the revision `start` up to `end`, except those that are compacted."""
+        while end is None or start < end:
+            watcher = self._client.watch.watch(self.prefix, prefix=True, revision=start)
             try:
-                return await self._watch(client, start)
+                async for response in watcher:
+                    if time.monotonic() - self.used > IDLE_S:
+                        return
+                    for event in response.events:
+                        if end is not None and event.kv.mod_revision >= end:
+                            return
+                        self._add(requests, event)
+                return
             except CompactedError as error:
                 start = error.compact_revision
+            finally:
+                watcher.cancel()
 
-    async def _watch(self, client: Client, start: int) -> None:
-        watcher = client.watch.watch(self.prefix, prefix=True, revision=start)
-        try:
-            async for response in watcher:
-                if time.monotonic() - self.used > IDLE_S:
-                    return
-                for event in response.events:
-                    self._add(event)
-                self._has_events.set()
-        finally:
-            watcher.cancel()
-
-    def _add(self, event: Event) -> None:
+    def _add(self, requests: deque[WriteRequest], event: Event) -> None:
         kv = event.kv
-        if not self.requests or self.requests[0].revision != kv.mod_revision:
+        if not requests or requests[0].revision != kv.mod_revision:
             is_live = kv.mod_revision > self._opened_at
-            self.requests.appendleft(WriteRequest(kv.mod_revision, datetime.now(UTC) if is_live else None))
+            requests.appendleft(WriteRequest(kv.mod_revision, datetime.now(UTC) if is_live else None))
             self.count += is_live
-        self.requests[0].add(kv.key, change_kind(is_deletion=event.type == Event.DELETE, version=kv.version))
+            self._has_events.set()
+        requests[0].add(kv.key, change_kind(is_deletion=event.type == Event.DELETE, version=kv.version))
 
 
 class Feeds:

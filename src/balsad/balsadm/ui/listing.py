@@ -34,9 +34,9 @@ FIRST_KEYS: Final = 4000
 GROWTH: Final = 5
 """The first keys should appear quickly; after that, the server should count the range as seldom as possible."""
 PAGE_ENTRIES: Final = 100
-WAIT_S: Final = 1.0
+WAIT_S: Final = 0.5
 """How long a page waits for the whole list. It waits up to ATTEMPTS times as long for the first keys."""
-ATTEMPTS: Final = 5
+ATTEMPTS: Final = 10
 CALL_S: Final = 60.0
 RESPONSE_S: Final = 5.0
 

@@ -86,8 +86,8 @@ class BackupListing:
     """Oldest first."""
     periods: Sequence[Span] = ()
     """The periods in which any time can be restored, oldest first, with a gap between any two."""
-    reaches_present: bool = True
-    """Whether the last period ends at the cluster's current state."""
+    ends_before_present: bool = False
+    """Whether the last period is known to end before the cluster's current state."""
     findings: Sequence[Finding] = ()
 
 
@@ -113,7 +113,7 @@ class DataSource(Protocol):
     """
 
     async def findings(self, cluster_state: str = "") -> CheckResults | None: ...
-    async def backups(self) -> BackupListing | None: ...
+    async def backups(self, *, prefers_fresh: bool = False) -> BackupListing | None: ...
     async def open(self, when: str, about: bytes) -> OpenedState: ...
 
     async def refine_health(self, members: Sequence[MemberStatus]) -> None:

@@ -50,6 +50,12 @@ def test_ui_shows_the_stored_history(tmp_path: Path, monkeypatch: pytest.MonkeyP
                 "deleted",
                 "added",
             ]
+            assert "badge deleted" in page("/changes?show=deletions")
+            assert "notice warn" not in page("/changes?show=deletions")
+
+            for segment in target.glob("changes/*/0*-0*Z"):
+                segment.write_bytes(b"damaged")
+            assert re.search("is damaged|may be missing|was not searched", page("/key?key=/app/gone&stored=1"))
 
 
 def test_sigterm_removes_the_restored_databases(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

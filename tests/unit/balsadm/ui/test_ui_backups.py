@@ -22,7 +22,7 @@ def test_a_gap_of_seconds_is_drawn_and_listed_on_an_axis_of_a_week() -> None:
     periods = (Span(1, 10, end_ms - 7 * DAY_MS, gap_ms), Span(20, 30, gap_ms + 4000, end_ms))
     timeline = SimpleNamespace(label="1", is_current=True, reason="first", times=periods)
 
-    async def backups() -> BackupListing:
+    async def backups(*, prefers_fresh: bool) -> BackupListing:
         return BackupListing(
             target="/backups", backups=(), expiring=frozenset(), listed_at=now, timelines=[timeline], periods=periods
         )
@@ -31,5 +31,5 @@ def test_a_gap_of_seconds_is_drawn_and_listed_on_an_axis_of_a_week() -> None:
     body = asyncio.run(page(visit)).body
 
     marks = re.findall(r'width="([\d.]+)%" height="100%" class="(range|gap)"', body)
-    assert marks[2:] == [(f"{MARK_PERCENT_MIN:.2f}", "gap")], "it is drawn last, over the ranges"
+    assert marks[2:] == [(f"{2 * MARK_PERCENT_MIN:.2f}", "gap")], "it is drawn last, over the ranges"
     assert re.findall(r"<td>(.*?)</td>", body) == [exact_time(gap_ms / 1000), exact_time(gap_ms / 1000 + 4), "4s"]

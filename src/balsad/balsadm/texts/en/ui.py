@@ -235,6 +235,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.changes.older": "Only recent requests are listed. For earlier ones, open Deletions or fill in From.",
     "ui.changes.deletions-how": "Deletions in the cluster's history and in the continuous backup. Small ones may be missed; enter a prefix to find them.",
     "ui.changes.no-deletions": "No deletions found.",
+    "ui.changes.show-keys": "Show the keys",
     "ui.changes.undo": "Undo deletion",
     "ui.changes.reversed": "To is earlier than From, so the changes are shown from the earlier time to the later one.",
     "ui.charts.stale": "{member}: no data since {time}",

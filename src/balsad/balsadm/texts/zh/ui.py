@@ -235,6 +235,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.changes.older": "此处只列出最近的请求。要查看更早的请求，请打开“删除操作”或填写“从”。",
     "ui.changes.deletions-how": "集群历史和持续备份中的删除操作。少量键的删除可能被遗漏；输入前缀可以找到它们。",
     "ui.changes.no-deletions": "没有找到删除操作。",
+    "ui.changes.show-keys": "查看这些键",
     "ui.changes.undo": "撤销删除",
     "ui.changes.reversed": "“到”早于“从”，因此按从早到晚的顺序显示变更。",
     "ui.charts.stale": "{member}：{time} 之后没有数据",
