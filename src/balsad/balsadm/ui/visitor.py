@@ -133,7 +133,7 @@ class Visitor:
         return opened
 
     async def has_valid_login(self) -> bool:
-        """False once the user was deleted or its password changed. Raises RequestError if etcd cannot be asked.
+        """False once the user was deleted or its password changed. Raises RequestError if etcd cannot be reached.
 
         Pages also show cached keys and open watches, which etcd does not check again.
         """

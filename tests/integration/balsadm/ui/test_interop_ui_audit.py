@@ -48,7 +48,7 @@ def log_in(site: Pages, user: str) -> str:
 
 
 def found(site: Pages, query: str, wanted: str) -> str:
-    """The page, once the log has an entry: it is written some 30 ms after the answer."""
+    """The page, once the log has an entry: it is written some 30 ms after the response."""
     cookie = site.request("/").headers["set-cookie"].partition(";")[0]
     return wait_until(
         lambda: wanted in (text := site.request(f"/audit?{query}", cookie=cookie).text) and text, wanted, interval_s=0.1

@@ -15,7 +15,7 @@ KEYS = st.lists(st.text("ab/", max_size=6).map(str.encode), unique=True, max_siz
 
 
 class Nothing:
-    """A state that is not asked."""
+    """A state that is never read."""
 
     source = "test"
     revision = 9
