@@ -67,7 +67,7 @@ class History:
         needle = b"\x0a" + uvarint(len(key)) + key
         wanted = [segment for segment in self._segments if segment.first < before]
         for segment, data in self._store.read_all(wanted):
-            if needle in data:
+            if _may_contain(segment, data, needle):
                 try:
                     within = _versions(segment, data, key, before)
                     self._moments[segment] = moments(data)
@@ -90,7 +90,7 @@ class History:
         ended_ms = 0
         for segment, data in self._store.read_all(self._segments):
             try:
-                changes = whole_changes(segment, data) if prefix in data else ()
+                changes = whole_changes(segment, data) if _may_contain(segment, data, prefix) else ()
                 below = (change for change in changes if data.startswith(prefix, change.key_start, change.key_end))
                 counts |= Counter(change.revision for change in below if change.is_deletion)
             except SegmentError as error:
@@ -113,6 +113,11 @@ class History:
             if moment is not None and not moment.since_ms:
                 times_ms[revision] = moment.time_ms
         return times_ms
+
+
+def _may_contain(segment: Segment, data: bytes, needle: bytes) -> bool:
+    """Whether a segment must be parsed. No checksum has covered one that was not packed, or whose header is damaged."""
+    return needle in data or len(data) == segment.size
 
 
 def _versions(segment: Segment, data: bytes, key: bytes, before: int) -> list[Version]:

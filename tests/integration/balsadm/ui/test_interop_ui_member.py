@@ -107,7 +107,7 @@ def test_ui_of_a_member_draws_its_last_hour(monkeypatch: pytest.MonkeyPatch) -> 
 
         def has_sampled_writes() -> bool:
             """The line of the write rate is flat until it has both a sample with writes and one without."""
-            browser.open(address + "member")
+            browser.open(address + "charts")
             current, peak = browser.text(".card:nth-child(2) strong"), browser.text(".card:nth-child(2) p")
             return current == "0/s" and peak != "peak 0/s"
 

@@ -36,7 +36,7 @@ def test_the_page_refuses_to_fill_the_quota_and_counts_and_undoes_a_partial_resu
             assert "Partially completed" in result and "earlier state of 2 keys" in result
 
             member.put("/app/later", "client")
-            confirm(pages.request(re.search(r'href="(/rollback[^"]+)"', result)[1], **headers))
+            confirm(pages.request(re.search(r'href="(/rollback[^"]+)">Undo<', result)[1], **headers))
             assert [member.get(f"/app/{name}") for name in ("a", "b", "c", "later")] == [b"new"] * 2 + [b"client"] * 2
 
             with Client([member.endpoint]) as client:
