@@ -53,7 +53,7 @@ def test_ui_stays_usable_with_a_million_keys(server: Callable[[], Program], tmp_
                 # Each time the list is read from the beginning.
                 browser.open(f"{pages.address}keys?prefix=/registry/&since={int(time.time())}")
                 browser.until("!!document.querySelector('tbody a')")
-                browser.until("/^1.000.000 keys/.test(document.querySelector('main .sub')?.innerText)", 600)
+                browser.until("/: 1.000.000/.test(document.querySelector('main .sub')?.innerText)", 600)
                 assert browser.texts("tbody a") == ["events/", "leases/", "pods/", "secrets/"]
                 assert browser.texts("tbody td:nth-child(2)") == ["250\u202f000"] * 4
                 browser.click("tbody tr:nth-child(3) a")
