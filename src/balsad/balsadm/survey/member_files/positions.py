@@ -1,14 +1,19 @@
-"""The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
+"""Reads a member's `DataPosition` from its files: its cluster, the end of its log, its revision and its member list.
 
-The member may be running or stopped. Nothing is changed. If the files cannot be read:
+The member may be running or stopped, and nothing is changed. `_read_host` takes these steps:
+
+    1. fingerprint    the names, sizes and times of the files; if they are unchanged, the cached position is returned
+    2. db file        a few pages are read in place, on the host
+    3. log (WAL)      is copied to this machine: the entries that the db file lacks and _OVERLAP_ENTRIES before them, or
+                      else all of it; local_positions.py combines it with the db file
+    4. member names   that the db file lacks are taken from the log
+
+If the files cannot be read:
 
     invalid content, or a disk error    etcd cannot use them either: the position has a `reason` or a `db_reason`
     a missing permission                they may be intact, so no repair may give them up: raises PermissionMissing
     the transfer fails, as without tar  they may be intact too: raises HostFailed
     a running pod uses them             the position is what its API reports, or FilesInUse is raised
-
-The db file is read in place, a few pages of it. The log is copied here, and local_positions.py combines the two.
-Of a long log, only the recent part is read: what the db file lacks, and some entries before it to compare members.
 """
 
 from __future__ import annotations
@@ -19,7 +24,7 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -45,8 +50,18 @@ from balsad.errors import RequestError
 from balsad.server.env.real import real_env
 
 _OVERLAP_ENTRIES: Final = 1000
-_position_cache: Final[dict[tuple[str, str, str, bool], DataPosition]] = {}
-"""By host, data dir, fingerprint and `whole_log`: a log is transferred again only if its files have changed."""
+"""Applied entries that are read too, because two members are compared by the entries that both logs have."""
+
+
+class _CacheKey(NamedTuple):
+    ssh: str
+    data_dir: str
+    fingerprint: str
+    whole_log: bool
+
+
+_position_cache: Final[dict[_CacheKey, DataPosition]] = {}
+"""A log is transferred again only if its files have changed."""
 
 
 def read_positions(
@@ -73,7 +88,7 @@ def read_positions(
 
 
 def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:
-    """Build a position from the status that a running pod reports. Its `host.ssh` is its address, and never empty."""
+    """Build a position from the status that a running pod reports through the API, because its files are in use."""
     assert cluster is not None
     unknown = DataPosition(name=host.name, in_use_on=host.ssh)
     try:
@@ -97,21 +112,15 @@ def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition
 def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosition:
     """Read one member's files, unless they are unchanged since the last time. Damage becomes a reason."""
     fingerprint = placement.fingerprint(host)
-    key = (host.ssh, host.data_dir, fingerprint, whole_log)
+    key = _CacheKey(host.ssh, host.data_dir, fingerprint, whole_log)
     if fingerprint and key in _position_cache:
         return replace(_position_cache[key], name=host.name)
-    try:
-        db = read_db(host, read_db_state) or DbState()
-    except UnreadableDb as problem:
-        db = DbState(reason=str(problem.facts["reason"]))
-    position = None
-    if not whole_log:
-        with tempfile.TemporaryDirectory(dir=directory) as copy:
-            position = fetch_recent_log(host, db, copy)
-    position = replace(position or _with_log(host, db, directory), fingerprint=fingerprint)
-    if placement.lacks_log(fingerprint) and db.is_blank:
+    db = _read_db(host)
+    position = replace(_read_log(host, db, directory, whole_log=whole_log), fingerprint=fingerprint)
+    if placement.lacks_log(fingerprint) and db.is_blank:  # etcd leaves such a db file after each failed start
         position = DataPosition(name=host.name, reason=position.reason, fingerprint=fingerprint, is_leftover=True)
-    if position.begins and not all(member.own_name for member in position.members):
+    has_nameless_member = not all(member.own_name for member in position.members)
+    if position.begins and has_nameless_member:
         published = read_published(host, position.members, directory)
         position = replace(position, members=with_published(position.members, published))
     if position.has_log and not position.db_reason:
@@ -121,11 +130,29 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
     return position
 
 
+def _read_db(host: MemberHost) -> DbState:
+    """A missing db file gives an empty state, and a damaged one a state with the reason."""
+    try:
+        return read_db(host, read_db_state) or DbState()
+    except UnreadableDb as problem:
+        return DbState(reason=str(problem.facts["reason"]))
+
+
+def _read_log(host: MemberHost, db: DbState, directory: str, *, whole_log: bool) -> DataPosition:
+    """Read the recent part of the log if that is enough, and otherwise all of it."""
+    if not whole_log:
+        with tempfile.TemporaryDirectory(dir=directory) as copy:
+            if (position := fetch_recent_log(host, db, copy)) is not None:
+                return position
+    return _read_whole_log(host, db, directory)
+
+
 def fetch_recent_log(host: MemberHost, db: DbState, directory: str) -> DataPosition | None:
     """Transfer the recent part of a long log, and return the position. None if all of it must be read to know that."""
     since = db.stored.index - _OVERLAP_ENTRIES
-    # Only the log's Raft snapshot shows whether seeming zombies vote.
-    if since < 1 or db.reason or db.stored.zombies or host.pod:
+    if since < 1 or db.reason or host.pod:
+        return None
+    if db.stored.zombies:  # Only the Raft snapshot in the older log shows whether these listed members still vote.
         return None
     try:
         if not fetch_segments_since(machine_of(host), host.log_dir, since, directory):
@@ -144,6 +171,7 @@ def read_recent_log(name: str, directory: str, db: DbState) -> DataPosition:
 
 
 def _require_permission(host: MemberHost) -> None:
+    """Raises PermissionMissing if files only seem to be missing or damaged, because this user may not read them."""
     if host.pod:
         return  # `placement.fingerprint` has checked that
     if path := denied_data_path(machine_of(host), host.data_dir, host.log_dir):
@@ -151,15 +179,15 @@ def _require_permission(host: MemberHost) -> None:
 
 
 def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPosition:
-    """The position of other files on a member's host. Raises Problem, OSError."""
+    """The position of a copy on a member's host, such as an old data directory. Raises Problem, OSError."""
     db = read_db(host, read_db_state, db_path) or DbState()
     if not wal_dir:
         return replace(db.position(host.name), reason="it has no log")
     with scratch_dir(os.environ, "restores") as scratch:
-        return _with_log(replace(host, wal_dir=wal_dir), db, scratch, is_untrusted=True)
+        return _read_whole_log(replace(host, wal_dir=wal_dir), db, scratch, is_untrusted=True)
 
 
-def _with_log(host: MemberHost, db: DbState, directory: str, *, is_untrusted: bool = False) -> DataPosition:
+def _read_whole_log(host: MemberHost, db: DbState, directory: str, *, is_untrusted: bool = False) -> DataPosition:
     """Transfer the log, and combine it with the db file. `is_untrusted` is for files that a search has found."""
     with tempfile.TemporaryDirectory(dir=directory) as copy:
         try:
