@@ -339,7 +339,9 @@ class Client:
         return bool((await self.kv.delete(key, timeout=timeout)).deleted)
 
     async def delete_prefix(self, prefix: Key, *, timeout: float | None = None) -> int:
-        """Delete all keys with this prefix; returns their number."""
+        """Delete all keys with this prefix; returns their number. An empty prefix raises ValueError."""
+        if not to_bytes(prefix):
+            raise ValueError('the prefix to delete is empty: to delete all keys, call kv.delete("", from_key=True)')
         return (await self.kv.delete(prefix, prefix=True, timeout=timeout)).deleted
 
     def transaction(self, function: Callable[Concatenate[Keys, P], T]) -> Callable[P, Awaitable[T]]:

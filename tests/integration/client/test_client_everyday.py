@@ -27,7 +27,7 @@ def member() -> Iterator[Member]:
 @pytest.fixture
 def client(member: Member) -> Iterator[sync.Client]:
     with sync.Client([member.endpoint], timeout=TIMEOUT_S) as client:
-        client.delete_prefix("")
+        client.kv.delete("", from_key=True)
         yield client
 
 

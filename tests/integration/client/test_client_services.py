@@ -87,7 +87,7 @@ def test_a_namespace_confines_reads_and_deletes(app, client):
     assert (app.get("a"), client.get("app/a")) == (b"49", b"49")
     assert app.get_prefix("") == {b"a": b"49"}
     assert [kv.key for part in app.kv.get_stream("a", from_key=True) for kv in part.kvs] == [b"a"]
-    assert app.delete_prefix("") == 1
+    assert app.kv.delete("", from_key=True).deleted == 1
     assert list(client.get_prefix("")) == [b"app", b"app0", b"other"]
     with pytest.raises(EmptyKeyError):
         app.put("", "1")

@@ -95,9 +95,11 @@ def test_tls_with_a_plain_endpoint_is_refused(member):
         client.only(member.url)
 
 
-def test_etcd3_refuses_to_delete_an_empty_prefix(member, client):
+def test_an_empty_prefix_is_not_deleted(member, client):
     client.put("kept", "1")
     with etcd3.client(member.host, member.port) as old, pytest.raises(IndexError):
         old.delete_prefix("")
+    with pytest.raises(ValueError, match="from_key=True"):
+        client.delete_prefix("")
 
     assert client.get("kept") == b"1"
