@@ -93,7 +93,11 @@ def load_repaired_cas(context: ssl.SSLContext, path: str, error: Exception) -> N
     data = clean(raw)
     pem_blocks = blocks(data)
     if not pem_blocks:
-        _fail(f"no certificate found in {path}{_describe_non_pem(raw)}", error, "NO_CERTIFICATE_OR_CRL_FOUND")
+        _fail(
+            f"no certificate found: {path}{_describe_non_pem(raw) or ' is not in PEM format'}",
+            error,
+            "NO_CERTIFICATE_OR_CRL_FOUND",
+        )
     for block in pem_blocks:
         if block.label not in _CERTIFICATES:
             label = _describe_block(block)
