@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 
 from balsad.balsadm.backup.targets import Item
@@ -29,9 +30,10 @@ class SharedTarget:
             self.files[name] = data
         return is_new
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
         self._ask()
-        return self.files.get(name)
+        data = self.files.get(name)
+        return b"" if data and len(data) > bytes_max else data
 
     def list(self, prefix: str = "") -> list[Item]:
         self._ask()

@@ -26,8 +26,11 @@ from typing import Any, Final, Self
 from balsad.balsadm.base.files import persist, remove_file
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
+from balsad.base.small_files import parse_json, read_small_file
 
 FILE: Final = "journal.jsonl"
+BYTES_MAX: Final = 256 << 20
+"""Far above any real journal, because an operation whose journal is refused cannot be resumed."""
 CHANGED_MEMBERS: Final = "changed_members"
 """The fact with the names of the members whose hosts the operation changes. It is null or absent for all."""
 WITHIN: Final = "within"
@@ -175,8 +178,7 @@ class Journal:
 
     def read(self) -> Self:
         """Load the intact lines. Damaged lines at the end were never synced, and are cut off on resuming."""
-        with open(self.path(FILE), "rb") as file:
-            data = file.read()
+        data = read_small_file(self.path(FILE), BYTES_MAX)
         offset = intact_bytes = 0
         for line in data[: data.rfind(b"\n") + 1].splitlines(keepends=True):
             if (entry := _parse_line(line)) is not None:
@@ -240,7 +242,7 @@ class Journal:
 def _parse_line(line: bytes) -> dict[str, Any] | None:
     """None for a damaged line."""
     try:
-        entry = json.loads(line)
+        entry = parse_json(line)
     except ValueError:
         return None
     match entry:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.survey.readings.cluster import CronLine, MachineFacts, OldDataDir
+from balsad.base.small_files import read_small_file
 
 _CRONTABS: Final = ("etc/crontab", "etc/cron.d/*", "var/spool/cron/*", "var/spool/cron/crontabs/*")
 _STAMP: Final = re.compile(r"(\d{8})[-T]?\d{0,6}Z?$")
@@ -30,7 +31,7 @@ def _cron_lines(root: str) -> Iterator[CronLine]:
     for pattern in _CRONTABS:
         for path in sorted(Path(root).glob(pattern)):
             try:
-                lines = path.read_text(errors="replace").splitlines() if path.is_file() else []
+                lines = read_small_file(path).decode(errors="replace").splitlines() if path.is_file() else []
             except OSError:
                 continue
             for line in lines:

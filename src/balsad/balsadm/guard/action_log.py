@@ -13,7 +13,7 @@ import os
 from contextlib import suppress
 from typing import Any, Final
 
-from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.targets import Target, read_record
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.guard import state
@@ -100,7 +100,7 @@ class ActionLog:
     def _get(self, number: int) -> tuple[Entry, LogState]:
         name = self._name(number)
         try:
-            stored: dict[str, Any] = parse_json(self._target.get(name) or b"")
+            stored: dict[str, Any] = parse_json(read_record(self._target, name) or b"")
             if stored["format"] != FORMAT:
                 raise ValueError(f"format {stored['format']}")
             return of_plain(Entry, stored["entry"]), of_plain(LogState, stored["after"])

@@ -18,7 +18,7 @@ import re
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.targets import Target, read_record
 from balsad.base.small_files import parse_json
 
 FORMAT: Final = 1
@@ -54,7 +54,7 @@ class ClaimStore:
         for file in {file.guard: file for file in self._files()}.values():
             if file.guard != self._guard and abs(now - file.written) < self._lifetime_s:
                 try:
-                    claims |= {Claim(*row) for row in parse_json(self._target.get(file.name) or b"")["claims"]}
+                    claims |= {Claim(*row) for row in parse_json(read_record(self._target, file.name) or b"")["claims"]}
                 except (ValueError, KeyError, TypeError):
                     continue  # removed meanwhile, or of an unknown format
         return claims

@@ -44,6 +44,7 @@ from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.message import join_messages
+from balsad.base.small_files import SETTINGS_BYTES_MAX, read_small_file
 
 _HANDSHAKE_S: Final = 2.0
 _VISIT_S: Final = 10.0
@@ -158,7 +159,7 @@ def _load_balancer(server: EtcdServer) -> str:
     if not server.manifest:
         return ""
     with suppress(OSError, ValueError):
-        kubeconfig = Path(server.manifest).parent.with_name("admin.conf").read_text()
+        kubeconfig = read_small_file(Path(server.manifest).parent.with_name("admin.conf"), SETTINGS_BYTES_MAX).decode()
         if match := re.search(r"server: https://(\S+)", kubeconfig):
             host = hostname_of(match[1])
             if not is_loopback(host) and host not in map(hostname_of, server.peer_urls):

@@ -109,7 +109,9 @@ SEGMENT, PART, MANIFEST, RECORD = "changes/*/0*", "2*/part-0001", "2*/manifest.j
 def test_two_intact_targets_cost_one_download(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     site.archive("both", site.first, site.second)
     read, get = set(), DirectoryTarget.get
-    monkeypatch.setattr(DirectoryTarget, "get", lambda self, name: read.add(Path(self.path, name)) or get(self, name))
+    monkeypatch.setattr(
+        DirectoryTarget, "get", lambda self, name, *limit: read.add(Path(self.path, name)) or get(self, name, *limit)
+    )
 
     assert site.restored("latest") == (b"both", site.first)
     assert read >= {*site.first.glob(PART), *site.first.glob(SEGMENT)}

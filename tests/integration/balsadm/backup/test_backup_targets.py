@@ -42,6 +42,7 @@ def test_target_supports_check_put_get_list_and_delete(place: Place) -> None:
     assert target.put_new("a/two", large)
     assert target.put_new("b/one", b"")
     assert (target.get("a/one"), target.get("a/two"), target.get("a/three")) == (b"first", large, None)
+    assert [target.get(name, 5) for name in ("a/one", "a/two", "a/three", "b/one")] == [b"first", b"", None, b""]
     assert target.list("a/") == [Item("a/one", 5), Item("a/two", len(large))]
     assert target.list("a/t") == [Item("a/two", len(large))]
     assert [item.name for item in target.list()] == ["a/one", "a/two", "b/one"]

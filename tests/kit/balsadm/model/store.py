@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 import threading
 from collections.abc import Sequence
 
@@ -54,9 +55,10 @@ class MemoryTarget:
         own = bytes(bytearray(data))
         return self.files.setdefault(name, own) is own and is_new
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
         self._request()
-        return self.files.get(name)
+        data = self.files.get(name)
+        return b"" if data and len(data) > bytes_max else data
 
     def get_range(self, name: str, start: int, length: int) -> bytes:
         return (self.get(name) or b"")[start : start + length]

@@ -30,9 +30,9 @@ class Bucket(MemoryTarget):
 
     requests = 0
 
-    def get(self, name):
+    def get(self, name, *limit):
         self.requests += 1
-        return super().get(name)
+        return super().get(name, *limit)
 
     def pages(self, prefix, after):
         names = sorted(self.files)

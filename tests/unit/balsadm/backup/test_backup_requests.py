@@ -30,9 +30,9 @@ class Bucket(MemoryTarget):
 
     reads = 0
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, *limit: int) -> bytes | None:
         self.reads += 1
-        return super().get(name)
+        return super().get(name, *limit)
 
     def list(self, prefix: str = "") -> list[Item]:
         items = [replace(item, etag=str(zlib.crc32(self.files[item.name]))) for item in super().list(prefix)]

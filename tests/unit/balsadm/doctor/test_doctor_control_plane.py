@@ -56,6 +56,16 @@ def test_an_api_server_that_misses_the_etcd_of_kubeadm_is_an_error(manifest, rig
     assert [(finding.id, finding.severity) for finding in check(manifest)] == [("apiserver-other-etcd", "error")]
 
 
+def test_a_manifest_beyond_the_limits_is_named(manifest):
+    manifest.with_stem("kube-scheduler").write_text("[" * 600)
+    manifest.with_stem("kube-controller-manager").write_bytes(bytes(2 << 20))
+
+    large, deep = check(manifest)
+
+    assert "larger than the limit" in large.facts["reason"]
+    assert (deep.id, deep.facts["path"]) == ("control-plane-manifest", str(manifest.with_stem("kube-scheduler")))
+
+
 def test_a_manifest_that_was_moved_away_is_only_mentioned(manifest):
     manifest.unlink()
 

@@ -16,9 +16,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.targets import Item, Target, read_record
 from balsad.balsadm.base.problem import Problem
-from balsad.base.small_files import FILE_BYTES_MAX, parse_json
+from balsad.base.small_files import parse_json
 
 _FORMAT: Final = 1
 _NAME: Final = re.compile(r"cache/(\d{8})\.json\.gz", re.ASCII)
@@ -39,7 +39,6 @@ class MetadataCache:
         """By name and ETag."""
         self._saved: set[tuple[str, str]] = set()
         self._names: list[str] = []
-        self._too_large: set[str] = set()
 
     def refresh(self, items: Sequence[Item], *, is_partial: bool = False) -> None:
         """Take in a listing of the target, or its first part. Raises Problem."""
@@ -49,18 +48,15 @@ class MetadataCache:
             saved = _decode(self._target.get(names[-1]) or b"") if names else {}
             files, self._saved = saved | files, set(saved)
         self._names = names
-        self._too_large = {item.name for item in items if item.size > FILE_BYTES_MAX}
         self._listed = {item.name: item.etag for item in items if item.etag}
         self._files = {key: data for key, data in files.items() if is_partial or self._listed.get(key[0]) == key[1]}
 
     def get(self, name: str) -> bytes | None:
         """A file as of the last listing; empty, like a damaged one, if it exceeds the limit. Raises Problem."""
-        if name in self._too_large:
-            return b""
         etag = self._listed.get(name, "")
         data = self._files.get((name, etag))
         if data is None:
-            data = self._target.get(name)
+            data = read_record(self._target, name)
             if etag and data is not None:
                 self._files[name, etag] = data
         return data

@@ -6,6 +6,7 @@ The archiver keeps one directory for each timeline, named by its ID. See changes
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -59,11 +60,11 @@ class QueuedTarget:
         self._items = list(files)
         self._paths = {item.name: path for item, path in files.items()}
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
         if (path := self._paths.get(name)) is not None:
             with os_errors_as("spool", path=str(path)), suppress(FileNotFoundError):  # it has been stored meanwhile
-                return path.read_bytes()
-        return self._target.get(name)
+                return b"" if path.stat().st_size > bytes_max else path.read_bytes()
+        return self._target.get(name, bytes_max)
 
     def get_range(self, name: str, start: int, length: int) -> bytes:
         if name in self._paths:

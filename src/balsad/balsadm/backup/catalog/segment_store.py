@@ -30,7 +30,7 @@ from balsad.balsadm.backup.formats.segment import (
     parse_name,
     whole_changes,
 )
-from balsad.balsadm.backup.targets import Target, descending, first_page, list_after, of_descending
+from balsad.balsadm.backup.targets import Target, descending, first_page, list_after, of_descending, read_record
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import USAGE, IdentityMissing, Problem
@@ -251,7 +251,9 @@ class ChangeStore:
     def read_mark(self, revision: int) -> Anchor | None:
         """None if the mark is missing or damaged."""
         try:
-            return of_plain(Anchor, decode_checksummed(self.target.get(self._mark_name(revision)) or b"", _MARK_FORMAT))
+            return of_plain(
+                Anchor, decode_checksummed(read_record(self.target, self._mark_name(revision)) or b"", _MARK_FORMAT)
+            )
         except ValueError:
             return None
 
@@ -284,10 +286,10 @@ class ChangeStore:
 
     def has_ended(self, turn: Election) -> bool:
         """Unlike `turn`, this and `has_successor` list nothing."""
-        return self.target.get(self._election_name(turn.number) + _ENDED) is not None
+        return read_record(self.target, self._election_name(turn.number) + _ENDED) is not None
 
     def has_successor(self, turn: Election) -> bool:
-        return self.target.get(self._election_name(turn.number + 1)) is not None
+        return read_record(self.target, self._election_name(turn.number + 1)) is not None
 
     def take_turn(self, number: int, runner: str, at: str, candidate: Candidate = _UNKNOWN) -> bool:
         """Become the active archiver. Returns False if another archiver took this number."""
@@ -307,7 +309,7 @@ class ChangeStore:
         if not self._own_election:
             return
         name = self._election_name(self._own_election)
-        data = self.target.get(name)
+        data = read_record(self.target, name)
         if data is None:
             # A lifecycle rule leaves the newer files. The mount point of an unmounted disk has none.
             if not (first_page(self.target, self.prefix) or first_page(self.target, self._records)):
@@ -342,14 +344,14 @@ class ChangeStore:
         for item in self.target.list(self.prefix + _ELECTION):
             if _HEARTBEAT in item.name and item.size:
                 with suppress(ValueError, KeyError, TypeError):
-                    times.append(int(parse_json(self.target.get(item.name) or b"")["complete_ms"]))
+                    times.append(int(parse_json(read_record(self.target, item.name) or b"")["complete_ms"]))
         return max(times)
 
     def own_pulses(self) -> Pulses:
         return Pulses(self, self._own_election)
 
     def is_replaced(self) -> bool:
-        return self.target.get(self._election_name(self._own_election + 1)) is not None
+        return read_record(self.target, self._election_name(self._own_election + 1)) is not None
 
     def end_turn(self) -> None:
         """Let a standby take over without waiting."""
@@ -358,7 +360,7 @@ class ChangeStore:
     def _candidate(self, number: int) -> Candidate:
         if number not in self._candidates:
             try:
-                fields = parse_json(self.target.get(self._election_name(number)) or b"")
+                fields = parse_json(read_record(self.target, self._election_name(number)) or b"")
                 self._candidates[number] = of_plain(Candidate, fields)
             except ValueError:
                 return _UNKNOWN
@@ -396,7 +398,7 @@ class Pulses:
     def read_new(self) -> int | None:
         """The revision in the newest pulse since the last call; None if there is none. It lists nothing."""
         stored = None
-        while (data := self._target.get(self._name(self._count + 1))) is not None:
+        while (data := read_record(self._target, self._name(self._count + 1))) is not None:
             self._count += 1
             stored = int(data) if data.isdigit() else 0
         return stored

@@ -41,7 +41,7 @@ from balsad.balsadm.backup.formats.manifest import Manifest
 from balsad.balsadm.backup.formats.observations import Delay, Observation, Record, parse_record
 from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Timeline, record_file
-from balsad.balsadm.backup.targets import Item, Target, put_exclusive
+from balsad.balsadm.backup.targets import Item, Target, put_exclusive, read_record
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
 from balsad.base.small_files import parse_json
@@ -320,7 +320,7 @@ def record_name(target: Target, stored: StoredTimeline, name: str) -> None:
 
 def has_newer_timeline(target: Target, catalog: Catalog) -> bool:
     """Whether any cluster started a timeline after the catalog was read."""
-    return target.get(record_file(catalog.next_sequence)) is not None
+    return read_record(target, record_file(catalog.next_sequence)) is not None
 
 
 def _entry_name(timeline_id: str, entry: BackupEntry) -> str:

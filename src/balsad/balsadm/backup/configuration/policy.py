@@ -21,7 +21,7 @@ from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
 from balsad.balsadm.backup.formats.generations import load_generation, policy_prefix
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
-from balsad.balsadm.backup.targets import Target, is_same_target
+from balsad.balsadm.backup.targets import Target, is_same_target, read_record
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.config.cluster_file import is_valid_backup_table
@@ -83,7 +83,7 @@ def _names(target: Target, cluster: str) -> list[str]:
 def _read(target: Target, names: list[str]) -> dict[str, Any] | None:
     with suppress(ValueError, KeyError):
         if names:
-            policy: dict[str, Any] = decode_checksummed(target.get(names[-1]) or b"", _FORMAT)["backup"]
+            policy: dict[str, Any] = decode_checksummed(read_record(target, names[-1]) or b"", _FORMAT)["backup"]
             return public_policy(policy) if is_valid_backup_table(policy) else None
     return None
 

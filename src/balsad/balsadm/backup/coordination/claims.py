@@ -29,7 +29,7 @@ from typing import Final
 from balsad.balsadm.backup.catalog.archive import CLAIMS
 from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
-from balsad.balsadm.backup.targets import Target, is_versioned, put_exclusive
+from balsad.balsadm.backup.targets import Target, is_versioned, put_exclusive, read_record
 from balsad.balsadm.base.problem import Problem
 from balsad.base.small_files import parse_json
 
@@ -176,12 +176,12 @@ def _order(name: str) -> tuple[str, int]:
 def _holder(target: Target, name: str, now: datetime) -> OtherRunner | None:
     """The runner that holds a claim; None where it may be taken over."""
     try:
-        facts = parse_json(target.get(name) or b"")
+        facts = parse_json(read_record(target, name) or b"")
         backup, runner, at = facts["backup"], facts["runner"], manifests.parse_time(facts["at"])
         cluster = ClusterIdentity(facts.get("cluster", ""), addresses=tuple(facts.get("addresses", "").split()))
     except (ValueError, KeyError, TypeError, AttributeError):
         return None
-    data = target.get(f"{backup}/{manifests.FILE_NAME}")
+    data = read_record(target, f"{backup}/{manifests.FILE_NAME}")
     if data is not None:
         try:
             revision = manifests.parse(backup, data).revision
@@ -229,14 +229,16 @@ def probe_target(target: Target, now: datetime) -> Capabilities:
     name = f"{CLAIMS}check/{now:{manifests.NAME_FORMAT}}-{os.urandom(4).hex()}"
     first, second = b"first\n", b"second\n"
     is_new = target.put_new(name, first)
-    if not is_new or target.get(name) != first or [item.name for item in target.list(name)] != [name]:
+    if not is_new or read_record(target, name) != first or [item.name for item in target.list(name)] != [name]:
         raise Problem("target-altered", file=name, url=target.url)
     is_refused = not target.put_new(name, second)
-    is_exclusive = target.is_exclusive and is_refused and target.get(name) == first
+    is_exclusive = target.is_exclusive and is_refused and read_record(target, name) == first
     try:
         target.delete([name])
     except Problem as problem:
         return Capabilities(is_exclusive, problem)
     return Capabilities(
-        is_exclusive, None if target.get(name) is None else Problem("delete-ignored", file=name), is_versioned(target)
+        is_exclusive,
+        None if read_record(target, name) is None else Problem("delete-ignored", file=name),
+        is_versioned(target),
     )

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
-from balsad.balsadm.backup.targets import Item, Target, put_exclusive
+from balsad.balsadm.backup.targets import Item, Target, put_exclusive, read_record
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
@@ -119,7 +119,7 @@ def load_generation(target: Target, cluster: str, items: Iterable[Item] | None =
     pattern = re.compile(prefix + r"generation-(\d{8})\.json", re.ASCII)
     listed = target.list(prefix) if items is None else items
     number = max((int(match[1]) for item in listed if (match := pattern.fullmatch(item.name))), default=0)
-    return _decode(number, target.get(_name(cluster, number)) or b"") if number else Generation()
+    return _decode(number, read_record(target, _name(cluster, number)) or b"") if number else Generation()
 
 
 def _decode(number: int, data: bytes) -> Generation:
@@ -182,5 +182,5 @@ class GenerationReader:
             return self._generation
 
     def _get(self, target: Target, number: int) -> Generation | None:
-        data = target.get(_name(self._cluster, number))
+        data = read_record(target, _name(self._cluster, number))
         return None if data is None else _decode(number, data)

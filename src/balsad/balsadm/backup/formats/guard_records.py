@@ -16,7 +16,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
-from balsad.balsadm.backup.targets import Item, Target, descending, first_page
+from balsad.balsadm.backup.targets import Item, Target, descending, first_page, read_record
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import Problem
 
@@ -101,7 +101,7 @@ def read_guards(target: Target, cluster: str, items: Iterable[Item]) -> list[Gua
 def _read(target: Target, items: Iterable[Item]) -> GuardRecord | None:
     for item in items:
         with suppress(ValueError):  # It was replaced meanwhile, or is damaged.
-            return of_plain(GuardRecord, decode_checksummed(target.get(item.name) or b"", _FORMAT))
+            return of_plain(GuardRecord, decode_checksummed(read_record(target, item.name) or b"", _FORMAT))
     return None
 
 

@@ -36,6 +36,7 @@ from balsad.balsadm.backup.full.placement import Placement
 from balsad.balsadm.backup.members.source import LiveHash, Source
 from balsad.balsadm.backup.members.v2_reading import V2UnreadableError
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups
+from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.drill import NO_CHECKSUM, Check, Drill, DrillResult
 from balsad.balsadm.backup.verification.pruning import remove_expired_backups
 from balsad.balsadm.backup.verification.verify import SOURCE_FAULTS, record_verdict
@@ -251,7 +252,7 @@ class BackupRun:
         is_fresh = (self._clock() - draft.taken).total_seconds() < RESUME_S
         if same != (url, draft.packed, draft.recipients) or not is_fresh or draft.timeline is None:
             return None
-        is_made = self._archive.target.get(f"{held.backup}/{manifests.FILE_NAME}") is not None
+        is_made = read_record(self._archive.target, f"{held.backup}/{manifests.FILE_NAME}") is not None
         if is_made or not is_newest(self._archive.target, held):
             return None
         if draft.anchor is not None and self._source.has_diverged(draft.cluster_id, draft.anchor):

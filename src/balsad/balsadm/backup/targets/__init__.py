@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.config.target_kinds import KINDS, kind_of
+from balsad.base.small_files import FILE_BYTES_MAX
 
 PAGE_ITEMS: Final = 1000
 """What an object store lists in one request."""
@@ -55,8 +57,8 @@ class Target(Protocol):
     def put_new(self, name: str, data: bytes) -> bool:
         """Write a whole file. Returns False, and changes nothing, if the name exists."""
 
-    def get(self, name: str) -> bytes | None:
-        """Read a whole file; None if it does not exist."""
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+        """Read a whole file; None if it does not exist. One above `bytes_max` is not transferred, and is empty."""
 
     def get_range(self, name: str, start: int, length: int) -> bytes:
         """Read a part of an existing file, which another tool may have made too large for `get`."""
@@ -92,6 +94,11 @@ class MountedTarget:
             raise Problem("target-empty", url=self.url)
 
 
+def read_record(target: Target, name: str) -> bytes | None:
+    """Read a small file; None if it does not exist. Beyond the limit it is empty, so that it counts as damaged."""
+    return target.get(name, FILE_BYTES_MAX)
+
+
 def put_exclusive(target: Target, name: str, data: bytes) -> bool:
     """Create a file that only one writer may own; False if another has it. Each writer's `data` must be unique.
 
@@ -103,7 +110,7 @@ def put_exclusive(target: Target, name: str, data: bytes) -> bool:
         return True
     target.is_exclusive = False
     time.sleep(SETTLE_S)
-    return target.get(name) == data
+    return read_record(target, name) == data
 
 
 def is_versioned(target: Target) -> bool:

@@ -9,6 +9,7 @@ import contextlib
 import errno
 import os
 import shutil
+import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -88,12 +89,12 @@ class DirectoryTarget(MountedTarget):
                     _inherit_owner(descriptor, path)
                 sync_directory(parent)
 
-    def get(self, name: str) -> bytes | None:
-        return self._retries.call(partial(self._read, name))
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+        return self._retries.call(partial(self._read, name, bytes_max))
 
-    def _read(self, name: str) -> bytes | None:
-        with self._problems(), contextlib.suppress(FileNotFoundError):
-            return Path(self.path, name).read_bytes()
+    def _read(self, name: str, bytes_max: int) -> bytes | None:
+        with self._problems(), contextlib.suppress(FileNotFoundError), Path(self.path, name).open("rb") as file:
+            return b"" if os.fstat(file.fileno()).st_size > bytes_max else file.read()
         return None
 
     def get_range(self, name: str, start: int, length: int) -> bytes:

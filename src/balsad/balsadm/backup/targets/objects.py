@@ -11,6 +11,7 @@ checksum, deletes objects one by one, or checks a name before writing it if the 
 from __future__ import annotations
 
 import re
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -297,9 +298,13 @@ class ObjectTarget:
             return False
         return True
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+        def read(package: Any, store: Any) -> bytes:
+            response = package.get(store, name)
+            return b"" if response.meta["size"] > bytes_max else bytes(response.bytes())
+
         try:
-            return self._call(lambda package, store: bytes(package.get(store, name).bytes()))
+            return self._call(read)
         except FileNotFoundError:
             return None
 

@@ -190,11 +190,12 @@ class SftpTarget(MountedTarget):
                 if not await client.exists(path):
                     raise
 
-    def get(self, name: str) -> bytes | None:
+    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
         async def read(client: Any) -> bytes | None:
             try:
                 async with client.open(self._at(name), "rb") as file:
-                    return bytes(await file.read())
+                    size = (await file.stat()).size or 0
+                    return b"" if size > bytes_max else bytes(await file.read(size))
             except (self._ssh.SFTPNoSuchFile, self._ssh.SFTPNoSuchPath):
                 return None
 

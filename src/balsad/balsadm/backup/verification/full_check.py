@@ -12,6 +12,7 @@ from balsad.balsadm.backup.formats.checksummed import decode_checksummed
 from balsad.balsadm.backup.formats.generations import policy_prefix
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.formats.segment import FOLDER, Segment
+from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
 from balsad.balsadm.base.problem import BackupDamaged, PartMissing, PartUnreadable
 from balsad.base.small_files import parse_json
@@ -51,7 +52,7 @@ def _check_backup(
     except BackupDamaged as problem:
         if isinstance(problem, PartMissing) and problem.facts["part"] in archive.damage.files:
             return []  # The operator has deleted a damaged file.
-        has_expired = archive.target.get(f"{backup.name}/{FILE_NAME}") is None
+        has_expired = read_record(archive.target, f"{backup.name}/{FILE_NAME}") is None
         return [] if has_expired else [(problem.id, problem.facts)]
     return []
 
@@ -90,7 +91,7 @@ def _is_intact(archive: Archive, file: str, parse: Callable[[bytes], object]) ->
     """Also true of a file that has expired since the listing."""
     for _ in range(2):  # A faulty transfer is not damage.
         try:
-            if (data := archive.target.get(file)) is not None:
+            if (data := read_record(archive.target, file)) is not None:
                 parse(data)
         except ValueError:
             continue

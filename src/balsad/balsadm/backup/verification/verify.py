@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.catalog.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
 from balsad.balsadm.backup.members.source import LiveHash
+from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.drill import Drill, DrillResult
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import TargetReadOnly, os_errors_as
@@ -79,7 +80,7 @@ def _recorded_failures(archive: Archive, backup: Backup) -> Failures:
     if backup.state != "failed" or not backup.verdicts:
         return []
     try:
-        record = parse_json(archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") or b"{}")
+        record = parse_json(read_record(archive.target, f"{backup.name}/{backup.verdicts[-1]}") or b"{}")
         return [(failure["id"], failure["facts"]) for failure in record["failures"]]
     except (ValueError, KeyError, TypeError):
         return []
@@ -91,7 +92,7 @@ def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
     if not verifications:
         return None
     try:
-        record = parse_json(archive.target.get(f"{backup.name}/{verifications[0]}") or b"{}")
+        record = parse_json(read_record(archive.target, f"{backup.name}/{verifications[0]}") or b"{}")
         return LiveHash(backup.name, int(record["hash"]), int(record["compacted"]))
     except (ValueError, KeyError, TypeError):
         return None

@@ -31,6 +31,7 @@ from balsad.balsadm.backup.protection.health import assess, cluster_revision, re
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
+from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire, remove_expired_backups
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
@@ -403,7 +404,7 @@ def show(context: Context) -> None:
     archive = backup_place.holder_of(context, context.args[0]).backups.recent_archive()
     _, backup = find_backup(context.backups, archive, context.args[0])
     manifest = backup.manifest
-    verification = archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
+    verification = read_record(archive.target, f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
     context.output.result.update(manifest.facts, name=backup.name, target=archive.target.url, state=backup.state)
     context.output.result["verdicts"] = list(backup.verdicts)
     hidden = ("parts", "piece", "contents", "anchor", "taken_ms", "timeline")

@@ -25,6 +25,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.doctor.control_plane.causes import find_changed_address, find_expired_certificates
 from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     parse_api_server,
+    read_settings,
 )
 from balsad.balsadm.doctor.control_plane.readiness import await_ready, why_not_ready
 from balsad.balsadm.hosts.model.config_file import describe_parse_error
@@ -44,7 +45,7 @@ def check_control_plane(output: Reporter, client_urls: Sequence[str], root: Path
         return []
     local_urls = [url for url in client_urls if is_local_address(hostname_of(url))]
     try:
-        manifest = _manifest_path(root, _API_SERVER).read_text(errors="replace")
+        manifest = read_settings(_manifest_path(root, _API_SERVER))
     except OSError:
         has_certificate = any(os.path.exists(root / name / "apiserver.crt") for name in ("pki", "ssl"))
         is_control_plane_host = bool(local_urls) and has_certificate
@@ -85,7 +86,7 @@ def _check_manifests(root: Path, components: Sequence[str]) -> list[Finding]:
     for component in components:
         path = _manifest_path(root, component)
         try:
-            parse_api_server(root, path.read_text(errors="replace"))  # all components have this structure
+            parse_api_server(root, read_settings(path))  # all components have this structure
         except OSError as error:
             facts = {"component": component, "path": str(path), "reason": reason(error)}
             findings.append(Finding(id="control-plane-unchecked", severity="info", remedy="", facts=facts))
@@ -125,7 +126,7 @@ def _uses_cluster(manifest: str, client_urls: Sequence[str], local_urls: Sequenc
 def _check_other_etcd(root: Path, manifest: str, local_urls: Sequence[str]) -> list[Finding]:
     """Check an API server that does not name this cluster. If the cluster is kubeadm's own, that may be a typo."""
     try:
-        etcd_manifest = _manifest_path(root, "etcd").read_text(errors="replace")
+        etcd_manifest = read_settings(_manifest_path(root, "etcd"))
     except OSError:  # kubeadm runs no etcd here
         return []
     if set(local_urls).isdisjoint(_flag_values("advertise-client-urls", etcd_manifest)):

@@ -18,6 +18,7 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     ApiServer,
     read_certificate,
     read_kubeconfig_user,
+    read_settings,
 )
 
 RESTART: Final = "pkill -9 --ns 1 --nslist net '^kube-(apiserver|controller|scheduler)'; systemctl restart kubelet"
@@ -37,7 +38,7 @@ def renew_kubelet_certificate(server: ApiServer, expired: x509.Certificate) -> l
     kubeconfig = server.root / "kubelet.conf"
     node = pem.common_name(expired).removeprefix("system:node:")
     options = [f"--node-name={node}"]
-    if endpoint := re.search(r"server: https://(\S+)", kubeconfig.read_text()):
+    if endpoint := re.search(r"server: https://(\S+)", read_settings(kubeconfig)):
         options.append(f"--control-plane-endpoint={endpoint[1]}")
     issue = _init_phase(server, server.address, "kubeconfig", "kubelet", *options)
     return [_move_aside(str(kubeconfig)), issue, *_resume_rotation(kubeconfig)]
@@ -87,7 +88,7 @@ def replace_address(server: ApiServer, old: str, new: str) -> str:
     files = []
     for path in candidates:
         with suppress(OSError):  # each distribution has only some of these files
-            if re.search(pattern, path.read_text(errors="replace")):
+            if re.search(pattern, read_settings(path)):
                 files.append(str(path))
     return command_line("sed", "-i", f"s/{pattern}/{new}/g", *files)
 

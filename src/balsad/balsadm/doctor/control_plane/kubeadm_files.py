@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from http.client import HTTPS_PORT
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
@@ -19,6 +19,7 @@ from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.base.go.errors import reason
+from balsad.base.small_files import SETTINGS_BYTES_MAX, parse_nested, read_small_file
 
 LOCAL_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf")
 """These name the API server of their own host. The others may name a load balancer."""
@@ -41,9 +42,18 @@ class ApiServer:
         return self.flags.get("advertise-address") or None
 
 
+def read_settings(path: Path) -> str:
+    """Read a manifest, a kubeconfig or the kubelet's flags. Raises OSError."""
+    return read_small_file(path, SETTINGS_BYTES_MAX).decode(errors="replace")
+
+
+def _parse_yaml(text: str) -> Any:
+    return parse_nested(yaml.safe_load, text)
+
+
 def parse_api_server(root: Path, manifest_text: str) -> ApiServer:
     """Parse the manifest of a static pod. Raises one of PARSE_ERRORS."""
-    container = yaml.safe_load(manifest_text)["spec"]["containers"][0]
+    container = _parse_yaml(manifest_text)["spec"]["containers"][0]
     command = [*(container.get("command") or ()), *(container.get("args") or ())]
     flags = {name: value for name, value, _, _ in unit.flags([str(word) for word in command])}
     image, _, _digest = container["image"].partition("@")
@@ -53,13 +63,13 @@ def parse_api_server(root: Path, manifest_text: str) -> ApiServer:
 
 def read_kubeconfig_user(path: Path) -> dict[str, str]:
     """Read the credentials of a kubeconfig's first user. Raises OSError, or one of PARSE_ERRORS."""
-    return dict(yaml.safe_load(path.read_text())["users"][0]["user"])
+    return dict(_parse_yaml(read_settings(path))["users"][0]["user"])
 
 
 def read_certificate(path: Path) -> x509.Certificate | Unknown:
     """Read the first certificate of a PEM file, or the client certificate of a kubeconfig."""
     try:
-        text = _client_certificate(path) if path.suffix == ".conf" else path.read_text()
+        text = _client_certificate(path) if path.suffix == ".conf" else read_small_file(path).decode()
         return pem.parse(text)[0]
     except OSError as error:
         return Unknown(reason(error))
@@ -71,7 +81,7 @@ def _client_certificate(kubeconfig: Path) -> str:
     user = read_kubeconfig_user(kubeconfig)
     if embedded := user.get("client-certificate-data"):
         return base64.b64decode(embedded).decode()
-    return Path(user["client-certificate"]).read_text()
+    return read_small_file(Path(user["client-certificate"])).decode()
 
 
 def read_endpoints(root: Path, kubeconfigs: Sequence[str]) -> dict[tuple[str, int], list[str]]:
@@ -79,7 +89,7 @@ def read_endpoints(root: Path, kubeconfigs: Sequence[str]) -> dict[tuple[str, in
     paths: dict[tuple[str, int], list[str]] = {}
     for name in kubeconfigs:
         try:
-            url = yaml.safe_load((root / name).read_text())["clusters"][0]["cluster"]["server"]
+            url = _parse_yaml(read_settings(root / name))["clusters"][0]["cluster"]["server"]
             endpoint = hostname_of(url), urlsplit(url).port or HTTPS_PORT
         except (OSError, *PARSE_ERRORS):  # not every host has every kubeconfig
             continue
