@@ -10,11 +10,12 @@ the endpoints and credentials of the cluster, so that the command does not go to
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final, Protocol
 
+from balsad.balsadm.base.next_command import Advice, Chain, NextCommand, for_cluster
 from balsad.balsadm.base.shell import etcdctl_command
 from balsad.balsadm.texts.commands import NEXT_COMMANDS, commands_by_field
 from balsad.balsadm.texts.grammar import Grammar
@@ -42,7 +43,11 @@ def _etcdctl_for_any_cluster(*, user: str = "") -> str:
 class Texts:
     """One language."""
 
-    def __init__(self, language: str, etcdctl: Etcdctl = _etcdctl_for_any_cluster) -> None:
+    def __init__(
+        self, language: str, etcdctl: Etcdctl = _etcdctl_for_any_cluster, selection: Sequence[str] = ()
+    ) -> None:
+        """`selection` has the flags that select the cluster, for texts whose commands no `Output` completes."""
+        self._selection = selection
         self.language = language
         self._etcdctl = etcdctl
         self._grammar = Grammar(language)
@@ -61,9 +66,15 @@ class Texts:
         for name, value in places.items():
             if isinstance(value, Note):
                 places[name] = value.written(self)
+            elif self._selection and isinstance(value, NextCommand | Chain):
+                places[name] = self.command(value)
             elif isinstance(value, UnnamedCluster):
                 text = self._grammar.with_noun(text, name, self._texts["cluster.unnamed"])
         return write_message(text, places, lambda template, facts: self._grammar.vformat(template, (), facts))
+
+    def command(self, advice: Advice) -> str:
+        """Write a suggested command for the selected cluster."""
+        return str(for_cluster(advice, self._selection))
 
     def ends_with(self, text_id: str, field: str) -> bool:
         """Whether this field is the end of the template."""

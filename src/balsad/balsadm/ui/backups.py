@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.catalog.archive import Backup
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.axes import TimeAxis
@@ -108,7 +109,7 @@ def _full_backups(visit: Visit, backups: Sequence[Backup], now: datetime, *, exp
     """`expiring` names the backups that the retention removes next."""
     texts, pager = visit.texts, Pager.of(visit)
     if not backups:
-        return notice(join(texts("ui.backups.none"), " ", tag("code", "balsadm backup run")), "warn")
+        return notice(join(texts("ui.backups.none"), " ", tag("code", texts.command(balsadm("backup run")))), "warn")
     columns = ("backup", "age", "state", "revision", "keys", "size", "")
     rows = [_row(texts, backup, now, is_expiring=backup.name in expiring) for backup in pager.select(backups)]
     return join(

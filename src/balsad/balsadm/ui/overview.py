@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import NoResponse, Problem, Unreachable
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
@@ -182,7 +183,9 @@ async def _backup_card(visit: Visit, checked: CheckResults | None) -> Markup:
     if verified is None and (checked is None or any(source == "backups" for source, _, _ in checked.unread)):
         return card(title, "?" if checked else "…", tag("code", "balsadm cluster add NAME") if checked else None)
     if verified is None:
-        return card(title, tag("span", texts("ui.none"), class_="warn"), tag("code", "balsadm backup run"))
+        return card(
+            title, tag("span", texts("ui.none"), class_="warn"), tag("code", texts.command(balsadm("backup run")))
+        )
     since = texts.ago(datetime.now(UTC) - verified.manifest.taken)
     return card(title, since, tag("a", day_and_time(verified.manifest.taken), href="/backups"))
 

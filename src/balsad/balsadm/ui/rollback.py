@@ -177,7 +177,7 @@ def preview_page(visit: Visit, preview: Preview, plan_id: str, name_error: str =
 def _findings(texts: Texts, findings: Iterable[Finding]) -> list[Markup]:
     notices = []
     for finding in findings:
-        text, remedy = texts.finding(finding.id, finding.about, finding.facts), str(finding.remedy)
+        text, remedy = texts.finding(finding.id, finding.about, finding.facts), texts.command(finding.remedy)
         if remedy.startswith("--"):  # a flag, which the page does not have
             text = texts.join([text, texts("ui.rollback.flag", flag=remedy)])
         elif remedy:

@@ -72,6 +72,7 @@ class Site:
         operator: Visitor | None = None,
         log_in: Callable[[str, str], Awaitable[Visitor | None]] | None = None,
         source: DataSource | None = None,
+        selection: Sequence[str] = (),
         may_change: bool = False,
         samples: Mapping[str, Sequence[Point]] | None = None,
         recorded: Recorded | None = None,
@@ -81,6 +82,7 @@ class Site:
         """`has_valid_login` is called before every page; the session ends if it returns False.
 
         Without `language`, each visitor gets the browser's language, or `other_language` if that is not supported.
+        `selection` has the flags that select the cluster in the commands that pages suggest.
         """
         self.title = title
         self.may_change = may_change
@@ -88,6 +90,7 @@ class Site:
         self.on_token_used: Callable[[], None] = lambda: None
         self._language = language
         self._other_language = other_language
+        self._selection = tuple(selection)
         self._sessions = Sessions(cookie)
         self._tabs = tabs
         self._operator = operator
@@ -107,7 +110,7 @@ class Site:
 
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
         accepted = accepted_language(request.headers.get("accept-language", ""))
-        texts = _texts(self._language or accepted or self._other_language)
+        texts = _texts(self._language or accepted or self._other_language, self._selection)
         if not is_own_name(request):
             responder.respond(421, TEXT, f"{texts('ui.other-host')}\n".encode())
         elif not is_own_origin(request):
@@ -238,8 +241,8 @@ class Site:
 
 
 @cache
-def _texts(language: str) -> Texts:
-    return Texts(language if language in LANGUAGES else "en")
+def _texts(language: str, selection: tuple[str, ...]) -> Texts:
+    return Texts(language if language in LANGUAGES else "en", selection=selection)
 
 
 def _form(request: HttpRequest) -> Query:

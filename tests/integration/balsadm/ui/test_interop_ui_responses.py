@@ -57,7 +57,7 @@ def test_ui_explains_a_missing_key_or_time(session: tuple[Member, Pages, str], p
     response = session[1].request(path, cookie=session[2])
 
     assert response.status == 400
-    assert "balsadm history /" in response.text
+    assert re.search(r"balsadm --endpoints=\S+ history /", response.text)
 
 
 def test_ui_lists_skipped_checks(session: tuple[Member, Pages, str]) -> None:

@@ -149,7 +149,7 @@ def _site(
         operator.seen = tuple(recorded_members(context, ""))
         operator.check_write_target = partial(_check_write_target, context, context.session.connection, client)
         operator.read_quota = partial(read_quota_bytes, context.session.connection)
-        return site(tabs=TABS, operator=operator, source=source)
+        return site(tabs=TABS, operator=operator, source=source, selection=context.session.selection())
 
     async def log_in(user: str, password: str) -> Visitor | None:
         if not user or not password:
