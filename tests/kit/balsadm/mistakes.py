@@ -139,6 +139,10 @@ def _own_ca(host, _):
         host.issue(kind, ca=ca)
 
 
+def _misspelled_list(host, _):
+    host.settings["inital-cluster"] = host.settings.pop("initial-cluster")
+
+
 def _only_own_name(host, _):
     host.names = {host.name: "127.0.1.1"}
 
@@ -169,6 +173,10 @@ MISTAKES = {
         "first-start",
         r"ETCD_INITIAL_CLUSTER\)",
     ),
+    "spaces_in_list": Mistake(
+        setting("initial-cluster", cluster_of(*ADDRESSES).replace(",", ", ")), "first-start", "has spaces"
+    ),
+    "misspelled_list": Mistake(_misspelled_list, "first-start", "ETCD_INITAL_CLUSTER.*misspelled"),
     "other_listen_port": Mistake(
         setting("listen-peer-urls", "https://10.0.0.33:2381"), "peer-url-unserved", "LISTEN_PEER_URLS"
     ),

@@ -51,6 +51,7 @@ BOOTSTRAP = Bootstrap(
     values=FIRST_SETTINGS,
     places=dict.fromkeys(FIRST_SETTINGS, "/etc/etcd.env"),
     start_command="systemctl start --no-block etcd",
+    stop_command="systemctl stop etcd",
     reset_command="reset it",
 )
 FIRST_LOG = DataPosition(name="m1", cluster_id=1, term=1, index=3, db_revision=1)

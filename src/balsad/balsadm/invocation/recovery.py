@@ -71,7 +71,7 @@ from balsad.balsadm.texts import Note
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
 _ALSO_REPORTED: Final = (
     *("data-lost", "port-taken", "scaled-down", "pod-not-member"),
-    *("member-hidden", "caller-silent", "broken-link"),
+    *("member-hidden", "caller-silent", "broken-link", "client-url-shared"),
 )
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
 _PASSING: Final = (

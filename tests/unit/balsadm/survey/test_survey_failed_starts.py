@@ -45,6 +45,15 @@ def test_an_unformed_cluster_gets_its_cause_and_both_ways_but_no_action(facts, c
     assert "s3cret" not in repr(situation)
 
 
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_member_that_runs_with_the_wrong_state_is_stopped_before_its_start(is_running):
+    existing = setting("initial-cluster-state", "existing")
+
+    (situation,) = situations(forming("new", has_failed=True, is_running=is_running, bootstrap=existing))
+
+    assert ("systemctl stop etcd && systemctl start" in str(situation.command)) == is_running
+
+
 @pytest.mark.parametrize("facts", [survey("new", "new", "new"), replace(forming("new"), has_record=True)])
 def test_a_cluster_that_may_have_been_wiped_is_asked_for_its_data_first(facts):
     (situation,) = situations(facts)

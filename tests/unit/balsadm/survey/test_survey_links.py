@@ -11,7 +11,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.network import NetworkView
-from balsad.balsadm.survey.links.check import first_broken_links
+from balsad.balsadm.survey.links.check import first_broken_links, follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
 from balsad.balsadm.survey.links.nodes import Node, port_of
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle
@@ -101,6 +101,22 @@ def test_a_cluster_that_has_never_formed_is_held_against_the_list_of_most_member
     assert [(link.member, link.setting) for link in first_broken_links(with_intended_list(nodes))] == [
         ("m3", "initial-cluster")
     ]
+
+
+@pytest.mark.parametrize(("name", "is_misspelled"), [("misspelled_list", True), ("no_ca_file", False)])
+def test_a_misspelled_setting_is_named_but_not_a_similar_one(name, is_misspelled):
+    (link,) = follow_urls(nodes_of(MISTAKES[name]), Texts("en"))
+
+    assert ("--inital-cluster" in link.facts["place"], "misspelled" in link.facts["place"]) == (is_misspelled,) * 2
+
+
+@pytest.mark.parametrize("is_logged", [True, False])
+def test_a_ca_file_that_no_member_has_is_missing_only_if_a_log_shows_it(is_logged):
+    nodes = nodes_of(replace(MISTAKES["no_ca_file"], hosts=tuple(ADDRESSES)))
+
+    links = first_broken_links([replace(node, logs_unknown_ca=is_logged) for node in nodes])
+
+    assert [link.setting for link in links] == (["peer-trusted-ca-file"] * 3 if is_logged else [])
 
 
 def nat(site):

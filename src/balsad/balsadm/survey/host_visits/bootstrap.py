@@ -32,5 +32,6 @@ def read_bootstrap(installation: Installation, texts: Texts) -> Bootstrap | None
         values=values,
         places={name: describe_places(texts, server.settings, [name], server.source) for name in _DEFAULTS},
         start_command=supervisor.background_start_command(),
+        stop_command=stop,
         reset_command=" && ".join(reset),
     )

@@ -93,6 +93,7 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
         is_new=is_unformed or (member.health is Health.UNSTARTED and has_no_keys and not evidence.is_retired),
         has_own_log=has_log and not evidence.data_of and not is_unformed,
         is_rejected=member.health is Health.TLS_REJECTED,
+        logs_unknown_ca=any((own.member, own.message_id) == (member.name, "authority-unknown") for own in facts.diagnoses),
     )
     if visit is None or evidence.access not in (HostAccess.EXAMINED, HostAccess.UNCLEAR):
         return node

@@ -92,6 +92,11 @@ def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[Broken
         elif prefix and _lacks_ca_file(node) and _chain(peer, ca_setting):
             facts = {"variant": "unset", "ca_file": _path(peer, ca_setting)}
             yield node.broken(Cause.CA_FILE, ca_setting, other=peer.place, **facts)
+    # If no member has a CA file, only a log shows that the system's CAs are not enough.
+    if prefix and _lacks_ca_file(node) and any(own.logs_unknown_ca for own in everyone):
+        if all(peer.value(ca_setting) == "" for peer in peers):
+            issuer = _chain(node, "peer-cert-file")[0].issuer.rfc4514_string()
+            yield node.broken(Cause.CA_FILE, ca_setting, issuer=issuer, variant="nowhere")
 
 
 def _lacks_ca_file(node: Node) -> bool:

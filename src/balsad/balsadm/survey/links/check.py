@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from difflib import get_close_matches
 from itertools import islice
 from typing import Final
 
@@ -31,6 +32,8 @@ from balsad.balsadm.texts import Texts
 
 _MOMENTARY: Final = (Cause.PORT_BLOCKED, Cause.ADDRESS_FOREIGN, Cause.MISRESOLVED)
 """A member that is starting, or a lost packet, also causes these."""
+_MISSPELLING_RATIO: Final = 0.9
+"""No other setting of etcd has a name that is so similar to one of those that are checked."""
 
 
 def _rejected_certificates(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -86,6 +89,10 @@ def _place_of(node: Node, setting: str, texts: Texts) -> str:
     if server.source == f"pid {server.pid}" and not settings.config_path:  # its files may be right by now
         return texts("setting.in-process", pid=server.pid)
     places = describe_places(texts, settings, [setting], server.source) if setting else ""
+    if setting and setting not in server.flags:
+        misspelled = get_close_matches(setting, server.flags, 1, _MISSPELLING_RATIO)
+        if place := describe_places(texts, settings, misspelled, server.source):
+            return texts("setting.misspelled", place=place)
     files = [path for path in settings.environment_files if path in settings.files]
     return places or settings.config_path or next(reversed(files), server.manifest or server.unit or server.source)
 

@@ -113,6 +113,9 @@ def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         if any(url in given for other in members for url in other.peer_urls):
             yield node.broken(Cause.NOT_ADDED, name=name, url=",".join(node.peer_urls))
         return
+    entries = [item.partition("=")[0] for item in initial.split(",")]
+    if name not in entries and name in map(str.strip, entries):
+        yield node.broken(Cause.FIRST_START, "initial-cluster", variant="spaces")
     own_entry = next((given[url] for url in node.peer_urls if url in given), name)
     if own_entry != name:
         yield node.broken(Cause.FIRST_START, "name", right=own_entry, variant="name")

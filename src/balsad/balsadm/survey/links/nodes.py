@@ -60,6 +60,7 @@ class Node:
     """Then its host shows its files and its published ports, but not its names and addresses."""
     is_rejected: bool = False
     """Whether the TLS handshake at its client URL has failed."""
+    logs_unknown_ca: bool = False
 
     @property
     def place(self) -> str:

@@ -109,6 +109,7 @@ class Bootstrap:
     places: Mapping[str, str]
     """By setting: where it is stored; empty if it has its default."""
     start_command: str
+    stop_command: str
     reset_command: str
     """Stops the member, and moves aside the files in which its first start has recorded these settings."""
 

@@ -49,7 +49,7 @@ def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
     without_log = [member for member in members if member.host.log_index is None]
     joining = [member for member in without_log if _settings(member).values["initial-cluster-state"] == "existing"]
     if joining:
-        return _situation("existing", joining, _start(members), places=_places(joining, "initial-cluster-state"))
+        return _situation("existing", joining, _restart(joining, members), places=_places(joining, "initial-cluster-state"))
     if failed := [member for member in stopped if member.host.has_failed]:
         return _situation("error", failed, _start(stopped))
     for name in ("initial-cluster", "initial-cluster-token"):
@@ -82,6 +82,16 @@ def _places(members: Sequence[MemberFacts], name: str) -> str:
 
 def _start(members: Sequence[MemberFacts]) -> str:
     return str(on_each_host((member, _settings(member).start_command) for member in members))
+
+
+def _restart(changed: Sequence[MemberFacts], members: Sequence[MemberFacts]) -> str:
+    """Start all members. A start alone would leave a running one with its old settings."""
+    commands = []
+    for member in members:
+        stop, start = _settings(member).stop_command, _settings(member).start_command
+        is_outdated = member in changed and member.host.is_running
+        commands.append((member, f"{stop} && {start}" if is_outdated and stop and start else start))
+    return str(on_each_host(commands))
 
 
 def _situation(cause: str, members: Sequence[MemberFacts], command: Advice, **facts: object) -> Situation:

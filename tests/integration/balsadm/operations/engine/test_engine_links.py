@@ -8,14 +8,20 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.network import NetworkView, view_network
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.engine.links import refuse_broken_links, require_peer_ports
+from balsad.balsadm.operations.engine import links
+from balsad.balsadm.operations.engine.links import refuse_broken_links, refuse_unresolved_names, refuse_unverifiable, require_peer_ports
 from balsad.balsadm.survey.links import nodes
 from balsad.balsadm.texts import Texts
+from tests.kit.certs.pki import Pki
 
 
 @pytest.fixture
@@ -92,3 +98,39 @@ def test_only_closed_ports_that_prevent_the_repair_refuse_it(closed, refuses_reb
         refuse_broken_links(Texts("en"), hosts, ["1", "2", "3"])
     with pytest.raises(Problem, match="member-separated") if refuses_joining else nullcontext():
         refuse_broken_links(Texts("en"), hosts, ["1"])
+
+
+def test_a_newcomer_is_refused_until_its_name_resolves_on_the_members_hosts(monkeypatch):
+    addresses = {"m1": ("10.0.0.1",), "m2": ("10.0.0.2",)}
+    known = {"m1": addresses | {"m2": ()}, "m2": addresses}
+
+    def view(machine, **_):
+        return NetworkView(identity=machine.ssh, addresses=addresses[machine.ssh], resolved=known[machine.ssh])
+
+    monkeypatch.setattr(nodes, "view_network", view)
+    hosts = [MemberHost(name=name, ssh=name, peer_urls=(f"http://{name}:2380",)) for name in addresses]
+
+    with pytest.raises(Problem, match="broken-link") as raised:
+        refuse_unresolved_names(Texts("en"), hosts)
+    assert (raised.value.code, raised.value.facts["member"]) == (REFUSED, "m2")
+    assert "10.0.0.2" in raised.value.facts["reason"]
+
+    known["m1"] = addresses
+    refuse_unresolved_names(Texts("en"), hosts)
+
+
+@pytest.mark.parametrize(
+    ("ca", "skips_verification", "is_refused"), [("own", False, False), ("other", False, True), ("other", True, False)]
+)
+def test_a_server_that_could_not_be_verified_is_not_started(ca, skips_verification, is_refused, tmp_path, monkeypatch):
+    own, url = Pki(), "https://127.0.0.1:1"
+    (tmp_path / "own").write_text(own.ca())
+    (tmp_path / "other").write_text(Pki("other").ca())
+    (tmp_path / "server.pem").write_text(own.leaf("m1", own.new_key(), ["127.0.0.1"]))
+    host = MemberHost(name="m1", client_urls=(url,), is_certain=True)
+    server = describe_server(MemberSettings(arguments=("etcd", f"--cert-file={tmp_path}/server.pem")))
+    monkeypatch.setattr(links, "reinspect", lambda host: Installation(host=host, next_start=server))
+    connection = Connection(endpoints=(url,), cacert=str(tmp_path / ca), insecure_skip_tls_verify=skips_verification)
+
+    with pytest.raises(Problem, match="server-unverifiable") if is_refused else nullcontext():
+        refuse_unverifiable(connection, [host])

@@ -9,7 +9,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.member_files.remote_db import DbInUse, UnreadableDb, plausible_revision, read_db
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import schema
 from balsad.server.storage.backend import Backend
@@ -70,3 +70,18 @@ def test_an_impossible_revision_is_reported(host: MemberHost) -> None:
 
     with pytest.raises(Problem):
         read_revision(host)
+
+
+@pytest.mark.parametrize(("is_written", "expected"), [(True, DbInUse), (False, UnreadableDb)])
+def test_an_invalid_page_is_damage_only_if_the_file_is_unchanged(host: MemberHost, is_written: bool, expected) -> None:
+    path = write_db(host, REVISION)
+
+    def read_reused_page(view) -> None:
+        if is_written:
+            with closing(Backend.open(UnsyncedDisk(), str(path), sync=False)) as backend:
+                backend.put(schema.META, b"written after", str(view.meta.txid).encode())
+        raise ValueError("page 4 is broken")
+
+    with pytest.raises(UnreadableDb) as raised:
+        read_db(host, read_reused_page)
+    assert raised.type is expected
