@@ -248,6 +248,7 @@ async def probe_members(
         _record(member, await probe_member(client, member.member, cluster_id, timeout_s))
 
     await run_concurrently(client, map(probe, members))
+    await _probe_behind_balancer(client, members, timeout_s)
     await _probe_other_endpoints(client, members, timeout_s)
     leaderless = [member for member in members if _probe_or_failure(member).read is Read.NO_LEADER]
     if leaderless and cluster_health(members).has_quorum:
@@ -286,6 +287,29 @@ def _record(member: MemberStatus, probed: Probed) -> None:
     member.status, member.error = probed.status, probed.error
 
 
+def _balancer_urls(members: Sequence[MemberStatus]) -> list[str]:
+    """Return the client URLs if all members advertise the same ones. Any member may respond there."""
+    advertised = [set(member.member.clientURLs) for member in members if member.member.clientURLs]
+    if len(advertised) < 2 or any(urls != advertised[0] for urls in advertised):
+        return []
+    return [url for url in sorted(advertised[0]) if not routes.leads_to_caller(url)]
+
+
+async def _probe_behind_balancer(client: Client, members: Sequence[MemberStatus], timeout_s: float) -> None:
+    """Look for each member on its own host, even if it has responded: the next connection may lead to another."""
+    if not (balancer_urls := _balancer_urls(members)):
+        return
+
+    async def probe(member: MemberStatus) -> None:
+        for url in likely_client_urls(member.member.peerURLs, balancer_urls):
+            probed = await probe_endpoint(client, member.member, url, member.cluster_id, timeout_s)
+            if probed.status is not None and not probed.probe.is_foreign:
+                _record(member, probed)
+                return
+
+    await run_concurrently(client, (probe(member) for member in members if member.member.clientURLs))
+
+
 async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus], timeout_s: float) -> None:
     """Search the client's endpoints for members that do not respond: those may be load balancers or forwarded ports."""
     missing = {(member.cluster_id, member.member.ID): member for member in members if member.status is None}
@@ -293,6 +317,8 @@ async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus]
         return
     advertised = {url for member in members for url in member.member.clientURLs}
     endpoints = [endpoint for endpoint in client.endpoints if endpoint not in advertised]
+    if len(missing) == len(members):  # each probe may have reached another member than its own
+        endpoints += _balancer_urls(members)
     for probed in await run_concurrently(
         client, (probe_endpoint(client, Member(), url, 0, timeout_s) for url in endpoints)
     ):

@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from balsad.balsadm.cluster import routes
-from balsad.balsadm.cluster.members import without_foreign_endpoints
-from balsad.balsadm.cluster.probing import probe_endpoint, probe_member
-from balsad.balsadm.cluster.verdict import Contact
+from balsad.balsadm.cluster import members, routes
+from balsad.balsadm.cluster.members import probe_members, without_foreign_endpoints
+from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member
+from balsad.balsadm.cluster.verdict import Contact, Probe
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.client.messages import Member as ListedMember
@@ -61,3 +61,31 @@ def test_a_loopback_url_says_nothing_about_a_member_that_is_not_there(here, monk
         loop.run(client.close())
     expected = (loopback, Contact.CONNECTED) if here == "the member" else (own, Contact.SILENT)
     assert (probed.endpoint, probed.probe.contact) == expected
+
+
+@pytest.mark.parametrize("found_at", ["its host", "the balancer"])
+def test_a_member_is_found_although_the_load_balancer_has_chosen_another(found_at, monkeypatch):
+    async def probe_wrong_member(client, member, cluster_id, timeout_s):
+        return Probed(Probe(member_id=member.ID, contact=Contact.FAILED), error="another member responds")
+
+    monkeypatch.setattr(routes, "is_loopback", lambda _: False)
+    monkeypatch.setattr(members, "probe_member", probe_wrong_member)
+    loop = SmallLoop()
+    with Member() as server:
+        client = Client([server.url], loop=loop)
+        header = loop.run(client.maintenance.status(timeout=TIMEOUT_S)).header
+        balancer, host = server.url, "127.0.0.2"
+        if found_at == "its host":
+            balancer, host = server.url.replace("127.0.0.1", "127.0.0.2"), "127.0.0.1"
+        listed = [
+            ListedMember(ID=id, name=name, peerURLs=[f"http://{host}:1"], clientURLs=[balancer])
+            for id, name in ((header.member_id, "m1"), (2, "m2"))
+        ]
+        balanced = client.only(balancer)
+
+        found = loop.run(probe_members(balanced, listed, header.cluster_id, TIMEOUT_S))
+
+        loop.run(balanced.close())
+        loop.run(client.close())
+    assert [member.status is not None for member in found] == [True, False]
+    assert found[0].endpoint == server.url

@@ -597,6 +597,7 @@ def test_a_firewall_before_the_peer_ports_is_not_a_wrong_peer_url() -> None:
 
     assert diagnose(replace(HEALTHY, members=members)) == []
     assert diagnose(with_member(3, peer_error="timed out")) == []
+    assert diagnose(with_member(3, peer_error="connection refused", is_reached_by_peer=True)) == []
 
 
 def test_a_shared_client_url_explains_why_a_member_is_unreachable() -> None:

@@ -149,6 +149,8 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
             continue
         if all(address(url) in client_addresses for url in member.peer_urls):
             fields["state"] = "client-port"
+        elif member.is_reached_by_peer:  # this machine may resolve its name differently
+            continue
         elif can_reach_peers and member.peer_error and (is_elsewhere or member.peer_error == _REFUSED):
             fields["reason"] = member.peer_error
         else:

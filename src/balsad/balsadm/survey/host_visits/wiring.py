@@ -32,7 +32,7 @@ from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
-from balsad.balsadm.survey.links.nodes import Node, read_nodes, shares_network
+from balsad.balsadm.survey.links.nodes import Node, port_of, read_nodes, shares_network, tcp_urls
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, Obstacle
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
@@ -58,6 +58,7 @@ def with_broken_links(sources: Sources, facts: Facts, visits: Mapping[str, Visit
     links = follow_urls(nodes, texts)
     links += _unresolved_here([member for member in members if member.name not in answered], links)
 
+    facts = _with_reached_members(facts, nodes)
     by_name = {node.name: node for node in nodes}
     for link in links:
         if link.cause in _OF_FIRST_START and (facts.repair is not None or answered):
@@ -66,6 +67,14 @@ def with_broken_links(sources: Sources, facts: Facts, visits: Mapping[str, Visit
             continue  # `certs` has the rule for the dates, which include those of the CA
         facts = _with_link(facts, link, _remedy(link, by_name.get(link.member), facts, texts), by_name)
     return facts
+
+
+def _with_reached_members(facts: Facts, nodes: Sequence[Node]) -> Facts:
+    def is_reached(member: MemberFacts) -> bool:
+        ports = [port_of(url) for url in tcp_urls(member.peer_urls)]
+        return any(node.view.connects.get(port) for node in nodes if node.name != member.name for port in ports)
+
+    return replace(facts, members=tuple(replace(own, is_reached_by_peer=is_reached(own)) for own in facts.members))
 
 
 def _is_unformed(facts: Facts) -> bool:
@@ -93,7 +102,9 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
         is_new=is_unformed or (member.health is Health.UNSTARTED and has_no_keys and not evidence.is_retired),
         has_own_log=has_log and not evidence.data_of and not is_unformed,
         is_rejected=member.health is Health.TLS_REJECTED,
-        logs_unknown_ca=any((own.member, own.message_id) == (member.name, "authority-unknown") for own in facts.diagnoses),
+        logs_unknown_ca=any(
+            (own.member, own.message_id) == (member.name, "authority-unknown") for own in facts.diagnoses
+        ),
     )
     if visit is None or evidence.access not in (HostAccess.EXAMINED, HostAccess.UNCLEAR):
         return node

@@ -75,6 +75,8 @@ class MemberFacts:
     """The command that shows its last crash."""
     peer_error: str = ""
     """Why none of its peer URLs accepts a connection from this machine; empty if one does, or if none was tried."""
+    is_reached_by_peer: bool = False
+    """Whether another member's host has connected to its peer URL."""
 
     # ---- its own status: meaningful only if it `responds`
     leader_id: int = 0

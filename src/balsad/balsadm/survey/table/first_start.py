@@ -49,7 +49,9 @@ def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
     without_log = [member for member in members if member.host.log_index is None]
     joining = [member for member in without_log if _settings(member).values["initial-cluster-state"] == "existing"]
     if joining:
-        return _situation("existing", joining, _restart(joining, members), places=_places(joining, "initial-cluster-state"))
+        return _situation(
+            "existing", joining, _restart(joining, members), places=_places(joining, "initial-cluster-state")
+        )
     if failed := [member for member in stopped if member.host.has_failed]:
         return _situation("error", failed, _start(stopped))
     for name in ("initial-cluster", "initial-cluster-token"):

@@ -18,7 +18,12 @@ from balsad.balsadm.hosts.network import NetworkView, view_network
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.engine import links
-from balsad.balsadm.operations.engine.links import refuse_broken_links, refuse_unresolved_names, refuse_unverifiable, require_peer_ports
+from balsad.balsadm.operations.engine.links import (
+    refuse_broken_links,
+    refuse_unresolved_names,
+    refuse_unverifiable,
+    require_peer_ports,
+)
 from balsad.balsadm.survey.links import nodes
 from balsad.balsadm.texts import Texts
 from tests.kit.certs.pki import Pki
