@@ -30,7 +30,7 @@ def await_start_without_data(host):
 
 @contextmanager
 def cut_off(host):
-    """The host reaches no other member's client port, so that it cannot learn who they are."""
+    """The host reaches no other member's client port, so that no API names them."""
     rule = "OUTPUT -p tcp --dport 2379 ! -o lo -j REJECT --reject-with tcp-reset"
     host.run(f"iptables -w -A {rule}")
     yield
@@ -81,8 +81,9 @@ def lost_majority(cluster, judge):
     # Its API server writes to it, and the diagnosis must not change between two hosts.
     wait_until(lambda: cluster.etcdctl(first, "get", "/registry/", "--prefix", "--keys-only"), timeout_s=SLOW_S)
 
-    with cut_off(first):
-        assert "control-plane-empty" in ids(cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(1,)))
+    with cut_off(first):  # the member with the data still calls, so its host is visited
+        output = cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(3,))
+        assert output["next"][0] == f"balsadm recover --from {third.name}"
     assert diagnosis(cluster, second) == diagnosis(cluster, third)
     cluster.balsadm(first, "recover", "--from", third.name, "--yes", codes=(4,), interrupt_at=FIRST_IS_ADDED)
     assert "rebuild-unfinished" in ids(cluster.balsadm(second, "status", "-w", "json", codes=(1,)))
