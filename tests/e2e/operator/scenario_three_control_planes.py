@@ -29,9 +29,9 @@ def await_start_without_data(host):
 
 
 @contextmanager
-def cut_off(host):
-    """The host reaches no other member's client port, so that no API names them."""
-    rule = "OUTPUT -p tcp --dport 2379 ! -o lo -j REJECT --reject-with tcp-reset"
+def cut_off(host, ports="2379"):
+    """The host reaches none of these ports of the other members, so that no API names them."""
+    rule = f"OUTPUT -p tcp --dport {ports} ! -o lo -j REJECT --reject-with tcp-reset"
     host.run(f"iptables -w -A {rule}")
     yield
     host.run(f"iptables -w -D {rule}")
@@ -81,6 +81,8 @@ def lost_majority(cluster, judge):
     # Its API server writes to it, and the diagnosis must not change between two hosts.
     wait_until(lambda: cluster.etcdctl(first, "get", "/registry/", "--prefix", "--keys-only"), timeout_s=SLOW_S)
 
+    with cut_off(first, "2379:2380"):
+        assert "control-plane-empty" in ids(cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(1,)))
     with cut_off(first):  # the member with the data still calls, so its host is visited
         output = cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(3,))
         assert output["next"][0] == f"balsadm recover --from {third.name}"
