@@ -280,6 +280,13 @@ def test_a_renewal_has_the_added_names_and_the_health_checks_on_its_hosts(tmp_pa
     assert plan.is_verified_on_hosts
 
 
+@pytest.mark.parametrize(("name", "usages"), [("usages", ("clientAuth",)), ("names", ())])
+def test_a_renewal_has_the_added_usages_if_it_has_recorded_any(name: str, usages: tuple, tmp_path: Path) -> None:
+    plan = load(FIELD_SAMPLES / f"certificates-added-{name}.jsonl", tmp_path).plan
+
+    assert [item.add_usages for item in plan.replacements] == [usages]
+
+
 def test_the_revision_of_a_snapshot_file_is_derived_if_the_plan_has_no_source_mark() -> None:
     plan = ClusterPlan(hosts=(), members=(), stamp="", token="", origin=RestoreOrigin(), revision=1_000_000_004)
 
