@@ -67,14 +67,16 @@ def test_the_site_builds_without_broken_links(tmp_path):
 def test_the_tutorial_works(tmp_path):
     with running_demo(tmp_path) as demo:
         status, backup, delete, roll_back, *repair = shell_blocks("tutorial.md")
-        demo.run(status + backup)
+        output = demo.run(status + backup)
         revision = json.loads(demo.run("etcdctl get /app/orders -w json"))["header"]["revision"]
         done = demo.shell(delete + roll_back)
         if done.returncode == 3 and "--at REVISION" in done.stderr:
             # On a busy machine the guard falls behind, and a time is refused as the tutorial says.
             done = demo.shell(f"before={revision}\n{roll_back}")
         assert done.returncode == 0, done.stdout + done.stderr
-        assert "exit code 1" in demo.run("".join(repair))
+        output += done.stdout + demo.run("".join(repair))
+        shown = "".join(re.findall(r"```text\n(.*?)```", (DOCS / "tutorial.md").read_text(), re.DOTALL))
+        assert set(shown.splitlines()) - set(output.splitlines()) == {"..."}
         assert len(demo.run("etcdctl get --prefix --keys-only /app/config/").split()) == 4
 
 
