@@ -115,6 +115,9 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
 
 
 def _is_behind_backups(facts: Facts) -> bool:
+    is_loss_reported = any(finding.id == "data-lost" for finding in facts.backup_findings)
+    if facts.backup_health is not None and facts.backup_health.is_cluster_behind and not is_loss_reported:
+        return False  # the operator has chosen to keep the cluster as it is
     saved = max((backup.revision for backup in facts.backups or ()), default=0)
     revisions = [member.revision for member in facts.responding]
     if facts.backup_health is not None:  # it has read the revision again if a backup is newer than the probes
