@@ -20,9 +20,11 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.sources import OpenedSource
+from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
@@ -34,6 +36,7 @@ from balsad.balsadm.operations.member_data.db_metadata import members_and_zombie
 from balsad.balsadm.operations.rebuild.planning.request import parse_members, wanted_members
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
 from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
+from balsad.balsadm.operations.rebuild.sources.v2_data import can_start_with_v2
 from balsad.balsadm.operations.rebuild.succession import reached_revision
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
@@ -129,6 +132,15 @@ def known_revision(context: Context, cluster: ClusterClient | None, source: Open
     return reached_revision(context.session, context.output, cluster, origin_of(context, source))
 
 
+def _can_start_with_v2(cluster: ClusterClient | None, hosts: list[MemberHost]) -> bool:
+    """Ask the members that respond, and only the hosts that could be inspected."""
+    versions = []
+    with suppress(Problem):
+        members = [] if cluster is None else cluster.probe_if_up()
+        versions = [member.status.version for member in members if member.status]
+    return can_start_with_v2([host for host in hosts if host.is_certain], versions)
+
+
 def print_hosts(context: Context, source: OpenedSource) -> None:
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
@@ -145,6 +157,9 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     reached = known_revision(context, cluster, source)
     v2, auth = source.read_v2(), auth_to_keep(source.path, cluster, (), context.backups)
+    if v2.saved and not _can_start_with_v2(cluster, hosts):
+        context.output.find("v2-stored-only", about=source.name)
+        v2 = V2State()
     with prepared_source(source.path, source.name) as prepared:
         leases = old_leases(context, cluster, source, is_deferred=True)
         added = () if leases is None else leases.apply(prepared)
@@ -167,7 +182,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
         + (f"{script_name(host.name)}, {archive_name(host.name)}",)
         for host in hosts
     ]
-    context.output.show(written_scripts(directory, files, restored.revision))
+    context.output.show(written_scripts(directory, files, restored.revision, has_v2_keys=bool(v2.saved)))
     config = context.session.connection.cluster
     if config is not None and config.text("id"):
         setting = f'id = "{restored.cluster_id:x}"'

@@ -140,7 +140,7 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
     revision = max(1, restored.revision)  # A database without keys has no rows, but its member starts at revision 1.
     context.output.result.update(path=data_dir, revision=revision, name=name)
-    context.output.show(restored_directory(data_dir, name, revision))
+    context.output.show(restored_directory(data_dir, name, revision, has_v2_keys=bool(options.v2_tree)))
 
 
 # ---- --to-file

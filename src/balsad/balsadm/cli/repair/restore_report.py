@@ -16,13 +16,16 @@ _OTHER_PORTS: Final = (
 )
 
 
-def restored_directory(path: str, member: str, revision: int) -> Report:
+def _v2_notes(has_v2_keys: bool) -> list[Note]:
+    return [Note("restore.has-v2", {})] if has_v2_keys else []
+
+
+def restored_directory(path: str, member: str, revision: int, *, has_v2_keys: bool = False) -> Report:
+    flags = ("--enable-v2", *_OTHER_PORTS) if has_v2_keys else _OTHER_PORTS
     return Report(
-        result=[Note("restore.to-dir", {"path": path, "revision": revision})],
+        result=[Note("restore.to-dir", {"path": path, "revision": revision}), *_v2_notes(has_v2_keys)],
         next_steps=[
-            NextStep.of(
-                "restore.to-dir-serve", command_line("etcd", "--name", member, "--data-dir", path, *_OTHER_PORTS)
-            ),
+            NextStep.of("restore.to-dir-serve", command_line("etcd", "--name", member, "--data-dir", path, *flags)),
             NextStep.of("restore.to-dir-read", balsadm("ls", "--at", f"file:{path}")),
         ],
     )
@@ -33,12 +36,13 @@ def restored_file(path: str, source_revision: int, revision: int) -> Report:
     return Report(result=[written, Detail(Note("rebuild.revision", {"revision": revision}))])
 
 
-def written_scripts(path: str, hosts: Sequence[Sequence[str]], revision: int) -> Report:
+def written_scripts(path: str, hosts: Sequence[Sequence[str]], revision: int, *, has_v2_keys: bool = False) -> Report:
     """Each of `hosts` has a member's name, its peer URLs, its data directory and its files."""
     return Report(
         result=[
             Note("restore.printed", {"path": path}),
             Table(hosts, ("member", "peer-urls", "data-dir", "file")),
+            *_v2_notes(has_v2_keys),
             Detail(Note("rebuild.revision", {"revision": revision})),
         ],
         next_steps=[NextStep(Note("restore.printed-next", {})), NextStep(Note("clients.after-restore", {}))],

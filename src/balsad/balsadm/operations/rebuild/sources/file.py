@@ -21,13 +21,13 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.member_data.archives import NEW_DB
-from balsad.balsadm.operations.member_data.db_metadata import known_series, revision_of
+from balsad.balsadm.operations.member_data.db_metadata import revision_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.interface import Source, quota_of, with_source_described, write_new_data
 from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
 from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
-from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, read_kept, supports_v2
+from balsad.balsadm.operations.rebuild.sources.v2_data import can_start_with_v2, carried_over, read_kept, supports_v2
 from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, read_state
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
@@ -126,6 +126,6 @@ def _read_v2_keys(
     data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
     if data_dir and supports_v2(plan.former_version):
         return carried_over(data_dir, hosts)
-    if source.v2.saved and not all(map(supports_v2, [plan.former_version, *known_series(hosts)])):
+    if source.v2.saved and not can_start_with_v2(hosts, [plan.former_version]):
         return V2State(), True  # a member runs a release that would not start with them
     return source.v2, False

@@ -21,7 +21,10 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.files import create_private
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installed_program import next_release
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -41,13 +44,27 @@ def supports_v2(version: str) -> bool:
     return series_of(version) < (3, 6)
 
 
+def can_start_with_v2(hosts: Sequence[MemberHost], versions: Sequence[str] = ()) -> bool:
+    """False if the members' data, their programs or one of `versions` is of a release without the v2 API."""
+    return all(map(supports_v2, [*versions, *known_series(hosts), *on_all(hosts, _program_version)]))
+
+
+def _program_version(host: MemberHost) -> str:
+    """Empty if it is unknown, and for balsad, which takes its level from the data."""
+    try:
+        release = next_release(reinspect(host))
+    except Problem:
+        return ""
+    return "" if release is None or release.balsad else release.version
+
+
 def carried_over(data_dir: str, hosts: Sequence[MemberHost]) -> tuple[V2State, bool]:
     """Read the v2 keys of a local data dir for the members on `hosts`. Raises Problem, OSError.
 
     Returns the keys that the members get, and whether any others are left behind.
     """
     state = read_v2(data_dir)
-    if state.saved and not all(map(supports_v2, known_series(hosts))):
+    if state.saved and not can_start_with_v2(hosts):
         return V2State(), True  # a member runs a release that would not start with them
     if state.is_complete:
         return state, False
