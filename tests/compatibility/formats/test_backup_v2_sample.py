@@ -3,6 +3,7 @@
 import shutil
 
 from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.history.v2_keys import V2State
 from tests.kit.samples import FORMAT_SAMPLES
@@ -21,3 +22,12 @@ def test_its_keys_are_restored_until_they_expire(tmp_path):
     assert backup.is_complete
     assert keys_at(taken_ns) == {b"/net/config": b"10.244.0.0/16", b"/net/subnets/a": b"host-a"}
     assert keys_at(taken_ns + DAY_NS) == {b"/net/config": b"10.244.0.0/16"}
+
+
+def test_its_timeline_has_the_index_of_the_keys(tmp_path):
+    def index_of(sample):
+        target = DirectoryTarget(str(shutil.copytree(FORMAT_SAMPLES / "backup" / sample, tmp_path / sample)))
+        (stored,) = load_catalog(Archive(target)).timelines
+        return stored.v2_index
+
+    assert (index_of("v2_index"), index_of("v2_keys")) == (5, 0)

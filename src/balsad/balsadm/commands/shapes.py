@@ -87,6 +87,7 @@ MANIFEST: Final = {
     "keys": int,
     "stores": [str],
     "left_out": [str],
+    "v2_index": int,
     "v2": {"size": int, "sha256": str},
     "file": {"size": int, "sha256": str},
     "piece": int,

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from balsad.balsadm.history.v2_keys import read_v2
 from balsad.testing import Member as UnderTest
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clusters.settling import wait_until_settled
@@ -81,6 +82,48 @@ def test_a_backup_that_may_not_read_the_v2_keys_is_not_complete(tmp_path: Path) 
     assert (result.code, logged_in.json["result"]["stores"]) == (1, ["v3", "v2"])
     assert (result.json["result"]["stores"], result.json["result"]["left_out"]) == (["v3"], ["v2"])
     assert "v2-unread" in [finding["id"] for finding in result.json["findings"]]
+
+
+@pytest.mark.real
+def test_a_cluster_that_has_lost_its_v2_keys_does_not_displace_their_backup(tmp_path: Path) -> None:
+    with start(program("3.5"), tmp_path / "data", "--enable-v2") as member:
+        for key in "abc":
+            assert fetch(f"{member.client_url}/v2/keys/{key}", "PUT", b"value=1")[0] == 201
+        ask("cluster", "add", "prod", "--endpoints", member.client_url)
+        good = ask("backup", "run")["name"]
+        ask("status")
+    with start(program("3.5"), tmp_path / "empty", "--enable-v2", like=member) as emptied:
+        for _ in range(20):  # its raft log overtakes the lost one
+            emptied.etcdctl("alarm", "list")
+        assert balsadm("status").code == 1
+        ask("backup", "run", "--keep-daily", "1")
+        assert balsadm("status").code == 1
+        assert ask("restore", "latest", "--to-dir", tmp_path / "restored")["backup"] == good
+
+        assert fetch(f"{emptied.client_url}/v2/keys/new", "PUT", b"value=1")[0] == 201
+        ask("backup", "run", "--keep-daily", "1")
+        refused = balsadm("-w", "json", "restore", "latest", "--to-dir", tmp_path / "ambiguous")
+        assert (refused.code, refused.json["findings"][0]["id"]) == (3, "timeline-reset")
+
+
+@pytest.mark.real
+def test_the_printed_data_has_no_v2_keys_for_a_release_that_does_not_start_with_them(tmp_path: Path) -> None:
+    def printed_v2_keys(directory: Path) -> dict[bytes, bytes]:
+        ask("restore", backup, "--print", directory)
+        (archive,) = directory.glob("*.tar.gz")
+        (directory / "member").mkdir()
+        subprocess.run(["tar", "-xf", archive, "-C", directory / "member"], check=True)
+        return read_v2(str(directory)).client_values()
+
+    with start(program("3.5"), tmp_path / "data", "--enable-v2") as member:
+        assert fetch(f"{member.client_url}/v2/keys/a", "PUT", b"value=1")[0] == 201
+        ask("cluster", "add", "prod", "--endpoints", member.client_url)
+        backup = ask("backup", "run")["name"]
+        assert fetch(f"{member.client_url}/v2/keys/a", "DELETE")[0] == 200
+        ask("backup", "run", "--keep-daily", "1")  # it retains the last backup with v2 keys
+        assert printed_v2_keys(tmp_path / "same") == {b"/a": b"1"}
+    with start(program("3.6"), tmp_path / "newer", like=member):
+        assert printed_v2_keys(tmp_path / "later") == {}
 
 
 @pytest.mark.real

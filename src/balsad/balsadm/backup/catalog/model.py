@@ -8,7 +8,7 @@ from functools import cached_property
 
 from balsad.balsadm.backup.catalog.archive import Backup
 from balsad.balsadm.backup.catalog.chain import NO_LIMIT, Base, Chain, Gap
-from balsad.balsadm.backup.formats.anchor import Anchor
+from balsad.balsadm.backup.formats.anchor import FIRST_REVISION, Anchor
 from balsad.balsadm.backup.formats.manifest import FILE_NAME, Manifest
 from balsad.balsadm.backup.formats.observations import AuthState, Delay, Observation
 from balsad.balsadm.backup.formats.segment import Segment
@@ -169,6 +169,22 @@ class StoredTimeline:
         revisions += [backup.manifest.revision for backup in self.backups]
         revisions += [entry.revision for entry in self.entries]
         return max(revisions)
+
+    @property
+    def v2_backup(self) -> Backup | None:
+        """The backup with the v2 keys of this timeline's end; None without any. No revision shows such keys."""
+        newest = next((backup for backup in self.backups if backup.is_usable and not backup.manifest.left_out), None)
+        return newest if newest is not None and newest.manifest.v2 is not None else None
+
+    @property
+    def v2_index(self) -> int:
+        """The index of the v2 API that a cluster must have reached to continue it; 0 if there is none."""
+        return (backup.manifest.v2_index or 0) if (backup := self.v2_backup) else 0
+
+    @property
+    def has_writes(self) -> bool:
+        """Whether clients are known to have written, through either API."""
+        return self.reached >= FIRST_REVISION or any(backup.manifest.v2 for backup in self.backups)
 
     @property
     def last_time_ms(self) -> int:

@@ -80,6 +80,8 @@ class Manifest:
     """Stores of the member that the backup lacks: "v2"."""
     v2: FileFacts | None = None
     """The stored file with the keys of the v2 API; None if there were none."""
+    v2_index: int | None = None
+    """The index of the v2 API at which they were read."""
     file: FileFacts
     piece: int
     """Bytes of the file in each part; the last one may have fewer."""

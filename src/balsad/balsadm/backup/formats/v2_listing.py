@@ -25,6 +25,8 @@ class V2Tree(NamedTuple):
     """As in a .snap file."""
     key_count: int
     """Without the directories."""
+    listed_index: int
+    """The tree's own index is far higher."""
 
 
 def build_tree(listing: bytes, now_ns: int = 0) -> V2Tree:
@@ -53,4 +55,4 @@ def build_tree(listing: bytes, now_ns: int = 0) -> V2Tree:
         tree.replace_tree(tree.root, expiring, stored["index"] + _INDEXES_AHEAD)
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"not a listing of the v2 API: {type(error).__name__} {error}") from error
-    return V2Tree(save(tree), key_count)
+    return V2Tree(save(tree), key_count, stored["index"])

@@ -8,7 +8,7 @@ commit    after the restore test: stores a planned timeline, unless another proc
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -65,7 +65,9 @@ class Placement:
         name = cluster.name or " ".join(cluster.addresses)
         return f"{cluster.cluster_id}.{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
-    def propose(self, draft: Manifest, snapshot: str, position: Position | None) -> Manifest:
+    def propose(
+        self, draft: Manifest, snapshot: str, position: Position | None, is_v2_behind: Callable[[int], bool]
+    ) -> Manifest:
         """Add the anchor, and the existing or a planned timeline. `position` is None if the cluster has no quorum."""
         first = overlap_start(draft.revision, draft.compacted)
         term, index = (position.term, position.index) if position else (0, 0)
@@ -77,7 +79,9 @@ class Placement:
         else:
             difference = self._compare(current, draft, snapshot, position)
             if difference is None or difference.reason not in DIVERGED:
-                return self._continuing(current, draft, is_continuous=difference is None)
+                if position is None or not is_v2_behind(current.v2_index):
+                    return self._continuing(current, draft, is_continuous=difference is None)
+                difference = Break(Reason.INDEX)  # only the v2 API shows that the log began again
             refuse_live_history(target, self.catalog, current, self.cluster)
             new_history = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
             cause = classify_break(difference, new_history, self.history, target, self.identities)

@@ -295,7 +295,7 @@ class BackupRun:
             taken_ms=int(taken.timestamp() * 1000) + options.clock_offset_ms,
         )
         try:
-            draft = placement.propose(draft, spool.snapshot, position)
+            draft = placement.propose(draft, spool.snapshot, position, self._source.is_v2_behind)
         except Problem:
             spool.clear()
             raise
@@ -364,13 +364,14 @@ class BackupRun:
                 return draft
             from balsad.balsadm.backup.formats.v2_listing import build_tree
 
-            self._outcome.v2_keys = build_tree(listing).key_count  # their restore test
+            tree = build_tree(listing)  # their restore test
         except (V2UnreadableError, ValueError) as error:
             self._outcome.v2_error = str(error)
             return replace(draft, left_out=("v2",))
+        self._outcome.v2_keys = tree.key_count
         data = self._options.packer.pack(listing)
         self._archive.write(manifests.v2_part_name(draft.name), data)
-        return replace(draft, v2=_size_and_hash(data))
+        return replace(draft, v2=_size_and_hash(data), v2_index=tree.listed_index)
 
     def _drill(self, drill: Drill, draft: Manifest, check: Check) -> DrillResult:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""

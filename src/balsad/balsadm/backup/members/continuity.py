@@ -11,8 +11,11 @@ from balsad.balsadm.backup.catalog.store import backup_anchor, load_catalog
 from balsad.balsadm.backup.formats.anchor import Anchor, Break, check_position, make_anchor, overlap_start
 from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Reason, addresses_of
 from balsad.balsadm.backup.members.member import StreamEndedError, choose_endpoint, open_overlap, read_log_position
+from balsad.balsadm.backup.members.v2_reading import is_v2_behind
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.members import single_endpoint
+from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.members import probe_cluster, single_endpoint
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.client.client import Client
 from balsad.errors import CompactedError, RequestError
 
@@ -84,6 +87,18 @@ async def compare_cluster(client: Client, cluster_id: str, anchor: Anchor, timeo
     except (RequestError, StreamEndedError, Problem):
         return Break(Reason.REVISION) if header.revision < anchor.revision else None
     return timeline_break
+
+
+def lacks_v2_writes(session: ClusterSession, stored: StoredTimeline) -> bool:
+    """Whether the cluster provably lacks v2 writes that a timeline has stored. They change no revision."""
+    if not stored.v2_index:
+        return False
+    try:
+        members = session.call(probe_cluster(session.client, session.timeout_s))
+    except Problem:
+        return False
+    endpoints = [member.endpoint for member in members if member.is_alive]
+    return is_v2_behind(endpoints, page_tls(session.connection), stored.v2_index)
 
 
 async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:

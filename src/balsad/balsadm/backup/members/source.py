@@ -13,7 +13,7 @@ from balsad.balsadm.backup.formats.manifest import SavedMember
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.members.continuity import has_diverged
 from balsad.balsadm.backup.members.member import read_log_position
-from balsad.balsadm.backup.members.v2_reading import read_v2_listing
+from balsad.balsadm.backup.members.v2_reading import is_v2_behind, read_v2_listing
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
     MemberStatus,
@@ -183,6 +183,10 @@ class Source:
         running = [own for own in seen if own.is_alive and own.name not in self.outvoted]
         running.sort(key=lambda own: own.name != member)
         return read_v2_listing([own.endpoint for own in running], self._tls, self._login)
+
+    def is_v2_behind(self, index: int) -> bool:
+        """Compare the members that `choose` has seen with a stored index of the v2 API."""
+        return is_v2_behind([own.endpoint for own in self._seen if own.is_alive], self._tls, index)
 
     def save(self, chosen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> str:
         """Write the member's snapshot to `path`; returns the SHA-256 of the whole file. Raises OSError, too.

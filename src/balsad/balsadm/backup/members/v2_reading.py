@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from base64 import b64encode
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 _TIMEOUT_S: Final = 60.0
+_INDEX_TIMEOUT_S: Final = 5.0
 _INDEX: Final = "X-Etcd-Index"
 
 
@@ -40,6 +41,28 @@ def read_v2_listing(endpoints: Sequence[str], tls: SSLContext | None, login: tup
     if failure is not None:
         raise failure
     return None
+
+
+def is_v2_behind(endpoints: Sequence[str], tls: SSLContext | None, index: int) -> bool:
+    """Whether the members that report their v2 index all have a lower one. In one history, it only grows.
+
+    No login is needed: members that have lost their data have no users.
+    """
+    from http.client import HTTPException
+
+    is_behind = False
+    for endpoint in (endpoint for endpoint in endpoints if index and not endpoint.startswith(("unix:", "unixs:"))):
+        with (
+            suppress(OSError, HTTPException, ValueError, KeyError, TypeError),
+            closing(routes.connect_http(endpoint, tls, _INDEX_TIMEOUT_S)) as connection,
+        ):
+            connection.request("HEAD", "/v2/keys/")
+            response = connection.getresponse()
+            if response.status == HTTPStatus.OK:
+                if int(response.headers[_INDEX]) >= index:
+                    return False
+                is_behind = True
+    return is_behind
 
 
 def _read(endpoint: str, tls: SSLContext | None, login: tuple[str, str]) -> bytes | None:

@@ -25,6 +25,7 @@ from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S
 from balsad.balsadm.backup.formats.generations import load_generation
 from balsad.balsadm.backup.formats.guard_records import GuardRecord, read_guards, without_succeeded
 from balsad.balsadm.backup.formats.timeline import DIVERGED
+from balsad.balsadm.backup.members.continuity import lacks_v2_writes
 from balsad.balsadm.backup.members.member import compare_events
 from balsad.balsadm.backup.protection.findings import PROTECT, guard_findings, policy_findings
 from balsad.balsadm.backup.protection.sheet import STALE_SHEET, stale_sheet
@@ -167,6 +168,8 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         history, health = read()
     if (lost := _overtaken_timeline(settings.session, archive, history, health)) is not None:
         facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
+        if lost.v2_backup is not None and health.revision == lost.reached:
+            facts["variant"] = "v2"
         finding = Finding(
             id="data-lost", about=health.cluster, severity="error", remedy=balsadm("recover"), facts=facts
         )
@@ -214,8 +217,10 @@ def _overtaken_timeline(
         return None
     if current.timeline.is_emptied and time.time() - current.timeline.started_ms / 1000 < NEW_TIMELINE_S:
         for previous in history.timelines[-2:-1]:
-            if previous.reached > 1 and furthest(previous) is not None:
+            if previous.has_writes and furthest(previous) is not None:
                 return previous
+    if lacks_v2_writes(session, current):
+        return current
     is_archived = health.is_continuous and not health.is_lagging  # the archiver compares the events itself
     if is_archived or health.lag_revisions > _COMPARED_REVISIONS_MAX:
         return None

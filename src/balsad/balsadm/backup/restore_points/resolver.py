@@ -8,7 +8,7 @@ nearest point, which the user can then name.
 
 1. Select the timeline: the cluster's highest `sequence` for `latest`, or the last one started by the requested time.
    `latest` skips a timeline that holds only an empty cluster. After a `reset`, it is refused while the cluster has a
-   lower revision than before, or less than half the keys.
+   lower revision than before, or less than half the keys, and for a week if it had v2 keys.
 2. Select the newest full backup at or before the revision that is complete, has not failed verification, and was not
    taken from a lagging member.
 3. Append consecutive segments. If there are none, use a later backup with `compacted` at or below the revision.
@@ -25,9 +25,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.formats.anchor import FIRST_REVISION
 from balsad.balsadm.backup.formats.segment import Moment, Segment
 from balsad.balsadm.backup.restore_points.by_revision import (
     at_revision,
@@ -55,6 +55,8 @@ from balsad.balsadm.backup.restore_points.users import (
     with_users_of_revision,
 )
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+
+_V2_DOUBT_MS: Final = 7 * 86_400_000
 
 
 def _no_moments(_stored: StoredTimeline, _segment: Segment) -> Sequence[Moment]:
@@ -113,7 +115,11 @@ def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
     if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
         raise Refusal("timeline-record-damaged", point, timeline=newer[-1], url=history.url)
     for lost in _lost_histories(history, selected):
-        if point.revision < lost.revision or _has_few_keys(selected, lost.stored):
+        if (
+            point.revision < lost.revision
+            or _has_few_keys(selected, lost.stored)
+            or _may_lack_v2(selected, lost.stored)
+        ):
             fields = {"timeline": selected.label, "previous": lost.stored.label, "previous_revision": lost.revision}
             raise EmptiedClusterError("timeline-reset", lost, revision=point.revision, **fields)
     return point
@@ -125,7 +131,7 @@ def _has_own_state(history: ClusterHistory, stored: StoredTimeline) -> bool:
     if timeline.is_recovered and not (stored.backups or stored.entries or stored.segments_end):
         parents = (other for other in history.timelines if other.timeline.id == timeline.parent)
         return not any(0 < timeline.restored_revision <= parent.reached for parent in parents)
-    return stored.reached >= FIRST_REVISION
+    return stored.has_writes
 
 
 def _lost_histories(history: ClusterHistory, selected: StoredTimeline) -> list[RestorePoint]:
@@ -144,6 +150,11 @@ def _has_few_keys(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
     """A few keys that change often take an emptied cluster past its old revision."""
     keys, earlier_keys = stored.backups[0].manifest.keys, earlier.backups[0].manifest.keys
     return keys is not None and earlier_keys is not None and 2 * keys < earlier_keys
+
+
+def _may_lack_v2(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
+    """The catalog cannot compare v2 keys, so only time shows that the new history is the intended one."""
+    return earlier.v2_backup is not None and stored.last_time_ms - stored.timeline.started_ms < _V2_DOUBT_MS
 
 
 def _end(history: ClusterHistory, stored: StoredTimeline, request: Request) -> RestorePoint:

@@ -90,6 +90,10 @@ def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[s
         backups = _by_preference(branch)
         verified = [backup for backup in backups if backup.state == "proven"]
         names |= {backup.name for backup in (verified or backups)[:1]}
+        # v2 keys can vanish without a break, for example if the members no longer serve that API.
+        for backup in [backup for backup in backups if backup.manifest.v2][:1]:
+            if not keep.replaced or now - backup.manifest.taken <= keep.replaced:
+                names.add(backup.name)
         if end := next(filter(None, map(furthest, reversed(branch))), None):
             names.add(end.chain.base.name)
             names |= {base.name for base in users_periods(end.stored)[-1].bases[:1]}

@@ -137,7 +137,9 @@ class RecoverReport:
         lines += [*found.situation, *self._new_copies(facts, ())]
         if not has_changed and not has_errors:
             lines.append(Note("recover.may-lack-keys" if facts.may_lack_keys else "recover.nothing", {}))
-        if all(member.revision == 1 for member in facts.responding):
+        backups = facts.backup_health.backups if facts.backup_health else ()
+        has_v2_keys = any(backup.manifest.v2 for backup in backups[:1])
+        if all(member.revision == 1 for member in facts.responding) and not has_v2_keys:
             lines.append(Note("recover.never-written", {}))
 
         steps = [*found.next_steps, *redundancy_steps(facts)]

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.backup.catalog.archive import Archive
@@ -36,6 +36,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
+from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
@@ -165,3 +166,11 @@ def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
         except OtherHistoryError as error:
             raise Problem("system", path=backup.copy.name, reason="its changes do not continue its backup") from error
         return read_file_keys(path)
+
+
+def read_backup_v2_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
+    """Read the v2 keys of a timeline that has some, at the index that the cluster had. Raises Problem."""
+    full = backup.point.stored.v2_backup
+    assert full is not None
+    tree = backup.archive.read_v2(full, settings.identities())
+    return replace(V2State(tree.saved).key_set(), revision=tree.listed_index)

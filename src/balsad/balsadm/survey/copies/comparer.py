@@ -15,11 +15,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from balsad.balsadm.backup.members.continuity import lacks_v2_writes
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.history.comparison import Comparison, KeySet, compare, with_v2
 from balsad.balsadm.survey.copies import reading, screen
-from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline
+from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, read_backup_v2_keys, screen_timeline
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.given_up import was_stated_by_rebuild
 from balsad.balsadm.survey.copies.reading import ReadCopy
@@ -110,21 +111,30 @@ class Comparer:
         search, copy, data = self.search, backup.copy, self.current.data
         client = search.session.client if search.facts.has_quorum else None
         screening = search.session.call(screen_timeline(client, backup, data.position))
-        is_empty = copy.revision <= 1
+        stored = backup.point.stored
+        if client is not None and lacks_v2_writes(search.session, stored):
+            screening = replace(screening, has_lost_log_entry=True)
+        is_empty = copy.revision <= 1 and stored.v2_backup is None
         if is_empty or not screen.has_sign_of_break(copy, screening, data):
             return copy
         if is_settled(copy, data):
             return replace(copy, relation=Relation.UNKNOWN, is_settled=True)
         search.sources.output.status("copy.compares", name=copy.name)
         keys = search.or_unknown(lambda: read_backup_keys(search.sources.backups, backup))
-        return self._relate_by_keys(copy, keys, screening)
+        v2_keys = None
+        # Without access to the hosts, the v3 keys alone still show a loss.
+        if stored.v2_backup is not None and (copy.revision <= 1 or not isinstance(self.current.v2_keys, Unknown)):
+            v2_keys = search.or_unknown(lambda: read_backup_v2_keys(search.sources.backups, backup))
+        return self._relate_by_keys(copy, keys, screening, v2_keys)
 
     # ---- the comparison of all keys
 
-    def _relate_by_keys(self, copy: DataCopy, keys: KeySet | Unknown, screening: Screening) -> DataCopy:
+    def _relate_by_keys(
+        self, copy: DataCopy, keys: KeySet | Unknown, screening: Screening, v2_keys: KeySet | Unknown | None = None
+    ) -> DataCopy:
         """Return the copy with its comparison, and with the relation that follows from it."""
         current_data, copy_files = self.current.data, self._files_of(copy)
-        comparison = self._compare(keys, copy_files)
+        comparison = self._compare(keys, copy_files, v2_keys)
         if isinstance(comparison, Unknown):
             return self._uncompared(copy, comparison, screening)
         copy = replace(copy, is_leftover=is_leftover(copy, current_data.now))
@@ -134,17 +144,19 @@ class Comparer:
             copy = replace(copy, relation=Relation.PREDECESSOR)  # `relate` can only infer that from file times
         return replace(copy, is_settled=is_settled(copy, current_data))
 
-    def _compare(self, keys: KeySet | Unknown, read: ReadCopy | None) -> Comparison | Unknown:
-        """Compare a copy's keys with the current ones, and also its v2 keys if its files have any."""
+    def _compare(
+        self, keys: KeySet | Unknown, read: ReadCopy | None, v2_keys: KeySet | Unknown | None
+    ) -> Comparison | Unknown:
+        """Compare a copy's keys with the current ones, and also its v2 keys if they are given or in its files."""
         if isinstance(keys, Unknown):
             return keys
         if isinstance(self.current.keys, Unknown):
             return self.current.keys
         comparison = compare(self.current.keys, keys)
-        if read is None or not read.may_have_v2_keys:
+        if read is not None and read.may_have_v2_keys:
+            v2_keys = self.search.v2_or_unknown(read.copy.name, lambda: reading.read_v2_keys(read))
+        if v2_keys is None:
             return comparison
-
-        v2_keys = self.search.v2_or_unknown(read.copy.name, lambda: reading.read_v2_keys(read))
         if isinstance(v2_keys, Unknown):
             return v2_keys
         if isinstance(self.current.v2_keys, Unknown):

@@ -101,6 +101,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.alarm-corrupt": "The data of {about} is inconsistent (CORRUPT alarm): the cluster rejects requests.",
     "finding.data-lost.elsewhere": "{about} is at revision {revision}, but its newest backups, at revision {saved}, come from another cluster ({addresses}). `restore latest` would deliver that cluster's data. ¶If that is a rehearsal, stop its guard, and then run here:",
     "finding.data-lost": "{about} is at revision {revision}, but was at revision {saved} when it was last backed up. It has lost data, or an older backup was restored.",
+    "finding.data-lost.overtaken.v2": "{about} has started again with other data since its v2 keys were backed up. It has lost them, or a backup was restored. ¶Choose which data to keep:",
     "finding.data-lost.overtaken": "{about} lacks writes that were backed up at revision {saved}, although new writes have brought it to revision {revision}. It has lost data, or an older backup was restored. ¶Choose which data to keep:",
     "finding.no-backup": "There is no verified backup.",
     "finding.backup-unproven": "The newest backup has not passed a restore test.",

@@ -101,6 +101,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.alarm-corrupt": "{about} 的数据不一致（CORRUPT 告警），集群拒绝请求。",
     "finding.data-lost.elsewhere": "{about} 当前的修订版本是 {revision}，但其最新的备份（修订版本 {saved}）来自另一个集群（{addresses}）。`restore latest` 会恢复那个集群的数据。¶如果那是演练，请停止它的 guard，然后在本机运行：",
     "finding.data-lost": "{about} 当前的修订版本是 {revision}，而上次备份时是 {saved}。它丢失了数据，或被恢复到了更早的备份。",
+    "finding.data-lost.overtaken.v2": "{about} 在其 v2 键备份之后以其他数据重新启动。它丢失了这些键，或被恢复到了某个备份。¶请选择要保留的数据：",
     "finding.data-lost.overtaken": "{about} 缺少在修订版本 {saved} 时已备份的写入，尽管新的写入已使它达到修订版本 {revision}。它丢失了数据，或被恢复到了更早的备份。¶请选择要保留的数据：",
     "finding.no-backup": "没有已验证的备份。",
     "finding.backup-unproven": "最新的备份尚未通过恢复测试。",
