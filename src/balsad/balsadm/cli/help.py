@@ -40,6 +40,7 @@ _VALUE_NAMES: Final = {
         "NAME=VALUE": "set target-option copy-option",
         "ID": "timeline",
         "DURATION|all": "keep",
+        "[HOST:]FILE": "like",
         "PREFIX": "prefix etcd-prefix",
         "USER": "user",
         "PASSWORD": "password",

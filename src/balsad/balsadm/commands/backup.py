@@ -32,6 +32,7 @@ def _protect() -> Command:
         *targets,
         *encryption,
         *schedule,
+        text("like"),
         *change_flags(),
         changes=True,
         result={

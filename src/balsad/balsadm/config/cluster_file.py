@@ -107,6 +107,11 @@ def load(environ: Mapping[str, str]) -> ClusterFile:
     return whole
 
 
+def parse_clusters(text: str, path: str) -> dict[str, Mapping[str, Any]]:
+    """The validated settings, by name, in the text of another machine's file. Raises Problem."""
+    return dict(_validate(_parse(text.removeprefix("\ufeff"), path), FILE, path, ()).get("clusters", {}))
+
+
 def _require_endpoints(whole: ClusterFile) -> None:
     """A misspelt name in `[clusters.prod.guard]` defines another cluster, whose settings would never be used."""
     for cluster in whole.clusters.values():

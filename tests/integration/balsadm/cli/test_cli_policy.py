@@ -22,7 +22,7 @@ from balsad.balsadm.backup.protection.publication import plan_publications
 from balsad.balsadm.backup.protection.sheet import refresh_sheet, second_guard_command
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.cluster_file import KnownCluster, toml_of
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -298,6 +298,7 @@ def test_a_new_machine_continues_with_the_stored_policy(units, config, tmp_path,
         ("--target s3://b/x --target-option secret-access-key=x", "protect-secret-option"),
         ("--target s3://b/x --target-option endpoint=localhost", "protect-endpoint"),
         ("--target s3://b/x --target-option access-key-id=x", "protect-half-key"),
+        ("--target one --like missing.toml", "protect-no-model"),
     ],
 )
 def test_protect_rejects(flags, finding, units, config):
@@ -355,10 +356,17 @@ def test_a_host_with_a_replaced_key_stores_nothing_until_it_adopts_the_new_one(u
     assert planned() >= {f"backup.recipients = {new}", "backup.identity = (removed)"}
 
 
-def test_the_advised_second_guard_encrypts_to_a_directory_of_its_own(units, recipient):
-    first = KnownCluster(name="prod", path="", settings={"backup": {"target": "one", "recipients": [recipient]}})
+def test_the_advised_second_guard_has_the_key_the_channels_and_the_metrics_file(units, recipient, tmp_path):
+    backup = {"target": "one", "recipients": [recipient], "metrics-file": f"{tmp_path}/balsad.prom"}
+    guard = {"notify": {"chat": {"webhook": "http://127.0.0.1:1/secret-token", "form": "slack"}}}
+    first = KnownCluster(name="prod", path="", settings={"backup": backup, "guard": guard})
+    (tmp_path / "first.toml").write_text(toml_of("prod", first.settings))
+    command = second_guard_command(first, "first.toml")
+    plan = planned(*shlex.split(command)[3:])
 
-    assert f"backup.recipients = {recipient}" in planned(*shlex.split(second_guard_command(first))[3:])
+    assert plan >= {f"backup.recipients = {recipient}", "guard.notify.chat.form = slack"}
+    assert f"backup.metrics-file = {tmp_path}/balsad.prom" in planned("--target=one", "--like=first.toml") & plan
+    assert "secret-token" not in command + "".join(plan)
 
 
 def test_a_replaced_key_stays_replaced_in_a_new_target(units, config, recipient):

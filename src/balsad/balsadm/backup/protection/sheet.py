@@ -126,15 +126,17 @@ def _target_flags(store: Mapping[str, Any]) -> list[str]:
     return ["--target", redact(store["target"]), *options]
 
 
-def second_guard_command(cluster: KnownCluster) -> str:
-    """For another member's host. It takes the rest of the policy, such as the key, from the target."""
+def second_guard_command(cluster: KnownCluster, location: str) -> str:
+    """For another member's host. It takes the policy from the target, and the channels from the file at `location`."""
     store = cluster.backup
     public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
     exported = (f"{own.name}={public[own.name]}" for own in addresses if own.variables and own.name in public)
     options = [word for option in exported for word in ("--target-option", option)]
     if kind_of_store(store) is DIRECTORY:  # that host may have its own, with no key to adopt
         options += (f"--recipient={recipient}" for recipient in store.get("recipients", ()))
-    return command_line("balsadm", "protect", cluster.name, *_target_flags(store), *options)
+    if path := store.get("metrics-file"):
+        options += ["--metrics-file", path]
+    return command_line("balsadm", "protect", cluster.name, *_target_flags(store), *options, "--like", location)
 
 
 def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:

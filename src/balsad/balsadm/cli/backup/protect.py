@@ -45,8 +45,10 @@ from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.config.target_kinds import DIRECTORY, kind_of_store
 from balsad.balsadm.guard.settings import load_settings
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.installation import Installation, Observed
+from balsad.balsadm.invocation.model_guard import adopt_model, own_location, read_model
 from balsad.balsadm.invocation.protection import (
     finish_draft,
     install_guard,
@@ -58,7 +60,7 @@ from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
 _DEFAULT_NAME: Final = "default"
-_NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-file", "max-lag", "copy-keep")
+_NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-file", "max-lag", "copy-keep", "like")
 
 
 def run(context: Context) -> None:
@@ -73,6 +75,7 @@ def run(context: Context) -> None:
     identity = _identify(context, earlier, settings, draft)
     path = earlier.path if earlier else cluster_file.path_to_write(os.environ)
     directory = os.path.dirname(os.path.abspath(path))
+    unadopted = _adopt_like(context, identity.name, settings, draft)
     finish_draft(context, draft, identity, directory, earlier)
     require_own_history(context, draft, identity, members)
     plan_password_file(context, settings, draft, os.path.join(directory, f"{identity.name}.password"))
@@ -119,8 +122,14 @@ def run(context: Context) -> None:
         lacks_v2=any(manifest.left_out for manifest in manifests),
         has_channels=has_channels,
         partners=[record.host for record in partners],
-        second_guard=second_guard_command(cluster) if has_other_hosts else "",
-        findings=[*_old_keys(draft, identity, policies), *_guards_left_behind(draft), *findings, *_other_jobs(cluster)],
+        second_guard=second_guard_command(cluster, own_location(path, members)) if has_other_hosts else "",
+        findings=[
+            *unadopted,
+            *_old_keys(draft, identity, policies),
+            *_guards_left_behind(draft),
+            *findings,
+            *_other_jobs(cluster),
+        ],
     )
     output.result["targets"] = list(map(_target_fields, observed))
     output.record(*unprotected(protection))
@@ -215,6 +224,18 @@ def _identify(
             raise Problem("protect-name", code=USAGE, name=name)
         require_valid_name(name)
     return replace(cluster, name=name)
+
+
+def _adopt_like(context: Context, name: str, settings: dict[str, Any], draft: Draft) -> list[Finding]:
+    """The other host may be down. The backups then need this guard all the more, so that only yields a finding."""
+    if location := context.flag("like"):
+        try:
+            adopt_model(read_model(location, name), settings, draft.policy)
+        except (HostUnreachable, HostFailed) as problem:
+            facts = {"location": location, "reason": context.text.reason(problem.id, problem.facts)}
+            remedy = balsadm("protect", "--like", "FILE")
+            return [Finding(id="protect-model-unread", severity="error", remedy=remedy, facts=facts)]
+    return []
 
 
 # ---- output
