@@ -42,3 +42,10 @@ def test_an_edited_plan_is_unknown(old, new):
 )
 def test_a_damaged_record_or_a_later_format_is_unknown(text):
     assert parse_retirement(text).is_unknown
+
+
+def test_the_predecessors_are_read_where_a_record_has_them():
+    record = parse_record((SAMPLES / "0.8.0/balsad-settled").read_text())
+
+    assert record.rebuild.predecessor_ids == ("1ffab5c9fbd3e060", "cdf818194e3a8c32")
+    assert parse_record(SETTLED).rebuild.predecessor_ids == ()

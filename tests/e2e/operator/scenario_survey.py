@@ -568,7 +568,7 @@ def expired_during_a_rebuild(stage):
     stage.recover(steps=["certs renew", "recover resume"])
 
 
-@scene(actions.RecordNewCluster, size=3)
+@scene(actions.RecoverMember, size=3)
 def rebuild_cut_off_before_the_cluster_file(stage):
     def kill_after_start(kind, subject):
         result = stage.operator.control_member(kind, subject)
@@ -587,7 +587,7 @@ def rebuild_cut_off_before_the_cluster_file(stage):
     stage.run("recover quorum --yes", KILLED, kill_after_start)
     wait_for_success(partial(stage.has, "first"), (RequestFailed,))
     stage.run("recover abandon --yes")
-    stage.recover(steps=["", "recover member", "recover member"])
+    stage.recover(steps=["recover member", "recover member"])
     assert all(stage.has("first", host.address) for host in stage.hosts)
     assert f"{old_id:x}" not in path.read_text()
 

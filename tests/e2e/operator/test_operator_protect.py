@@ -28,6 +28,12 @@ def test_the_commands_of_the_maintenance_guide_keep_the_cluster_protected(tmp_pa
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(1500)
+def test_two_guards_follow_three_repairs_from_different_hosts(tmp_path):
+    play("tests.e2e.operator.scenario_two_guards", "three_disasters", tmp_path)
+
+
+@pytest.mark.soak
 def test_a_mistake_leaves_the_earlier_setup(tmp_path):
     play(SCENARIOS, "mistakes", tmp_path)
 

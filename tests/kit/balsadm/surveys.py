@@ -154,7 +154,7 @@ ORIGINAL = replace(THREE.members[1], name="2")
 def half_rebuilt(*hosts, **more):
     """m1 serves alone. The further members wait, and their hosts are in these states."""
     waiting = tuple(WaitingMember(name=f"m{n}", peer_url=f"URL{n}", host=host) for n, host in enumerate(hosts, 2))
-    rebuild = UnfinishedRebuild(operation="stamp", machine="m1", cluster_id="b", replaced_id="a", waiting=waiting)
+    rebuild = UnfinishedRebuild(operation="stamp", machine="m1", cluster_id="b", waiting=waiting)
     return survey("up", unfinished_rebuild=replace(rebuild, **more))
 
 

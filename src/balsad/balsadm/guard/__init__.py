@@ -4,6 +4,7 @@ The service
     daemon.py       the main loop and its threads
     settings.py     the `guard` table of the cluster file, validated
     reload.py       applies changes of the cluster file; keeps the last valid one
+    following.py    follows a cluster that was rebuilt or moved from another machine
     backups.py      the archiver and the daily restore test
     recorder.py     stores samples for `top --at` and the charts
     state.py        the local files that outlive a restart

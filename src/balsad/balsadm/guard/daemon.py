@@ -2,6 +2,7 @@
 
 main thread    checks the cluster, decides on actions, queues alerts, sends the heartbeat
 reload.py      polls the cluster file
+following.py   follows a cluster that was rebuilt or moved from another machine
 backups.py     for each target, threads for the archiver and the daily restore test
 recorder.py    one thread that stores samples
 delivery.py    one thread per channel
@@ -33,6 +34,7 @@ from balsad.balsadm.guard.actions import Actions
 from balsad.balsadm.guard.alerts import ERROR, Alert, CheckResult
 from balsad.balsadm.guard.backups import COPY_FAILING, STALLED, Backups
 from balsad.balsadm.guard.channels import Channel
+from balsad.balsadm.guard.following import keep_following
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import Log, problem_text
 from balsad.balsadm.guard.notifier import Notifier
@@ -105,6 +107,8 @@ class Guard:
         reloading = threading.Thread(target=self._watch_config, name="reload", daemon=True)
         reloading.start()
         threading.Thread(target=record_samples, args=(self._context, self._stop), name="samples", daemon=True).start()
+        following = self._context, self._probe, self._stop
+        threading.Thread(target=keep_following, args=following, name="following", daemon=True).start()
         try:
             while not self._stop.is_set():
                 # After an upgrade, a module that is imported late would not match the loaded ones.

@@ -31,6 +31,8 @@ class OutageProbe:
         self._silent: SilentContext | None = None
         self._failing_since: float | None = None
         self._has_started_check = False
+        self.misses_cluster = False
+        """Whether the last probe has failed, or was answered by another cluster than the recorded one."""
 
     @property
     def interval_s(self) -> float:
@@ -69,25 +71,33 @@ class OutageProbe:
             self.close()  # The cluster file has changed.
         self._silent = self._silent or SilentContext(self._context)
         with suppress(*FAILURES):
-            if self._silent.session.call(_accepts_writes(self._silent.session.client)):
+            session = self._silent.session
+            if (cluster_id := session.call(_writable_cluster(session.client))) is not None:
                 self._failing_since, self._has_started_check = None, False
+                self.misses_cluster = bool(cluster_id) and session.recorded_id not in ("", cluster_id)
                 return None
+        self.misses_cluster = True
         self.close()  # A new session also reloads the certificates.
         if self._failing_since is None:
             self._failing_since = began
         return time.monotonic() - self._failing_since
 
 
-async def _accepts_writes(client: Client) -> bool:
-    """Ask the connected member, and the others only if that one does not respond or has no leader."""
+async def _writable_cluster(client: Client) -> str | None:
+    """Return the ID of the cluster, or None if it refuses writes. The ID is empty if it is unknown.
+
+    The connected member is asked, and the others only if that one does not respond or has no leader.
+    """
     try:
         status = await _status_with_leader(client)
         if status is None:
             calls = [call_endpoint(client, endpoint, _status_with_leader) for endpoint in client.endpoints]
             status = next(filter(None, await run_concurrently(client, calls)), None)
     except PermissionDeniedError:
-        return True  # This user may not see the status, so only the regular checks apply.
-    return status is not None and not any("NOSPACE" in error for error in status.errors)
+        return ""  # This user may not see the status, so only the regular checks apply.
+    if status is None or any("NOSPACE" in error for error in status.errors):
+        return None
+    return f"{status.header.cluster_id:x}"
 
 
 async def _status_with_leader(client: Client) -> StatusResponse | None:

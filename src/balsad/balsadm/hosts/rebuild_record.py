@@ -1,8 +1,8 @@
 """What a rebuild tells its hosts, so that any machine can finish it. Both records of a host contain it.
 
     {"operation": "20270104T191500Z", "machine": "n1", "cluster_id": "8e9e05c52164694d", "revision": 1000000041,
-     "replaced_id": "cdf818194e3a8c32", "first_member": "n1", "members": [{"name": "n1", "peer_urls": [...]}, ...],
-     "waiting": ["n2", "n3"], "checksum": "1a2b3c4d"}
+     "replaced_id": "cdf818194e3a8c32", "predecessor_ids": ["cdf818194e3a8c32"], "first_member": "n1",
+     "members": [{"name": "n1", "peer_urls": [...]}, ...], "waiting": ["n2", "n3"], "checksum": "1a2b3c4d"}
 
 data_origin.py stores it in the new data, and retirement.py on the hosts that have none. A record whose checksum does
 not match was damaged or edited, and counts as unknown.
@@ -34,6 +34,8 @@ class RebuildRecord:
     """The first revision of the new cluster."""
     replaced_id: str = ""
     """The ID of the old cluster; empty if it is unknown."""
+    predecessor_ids: tuple[str, ...] = ()
+    """All IDs that the cluster is known to have had, so that a machine which has missed several rebuilds can follow."""
     first_member: str = ""
     """The member that has started alone; empty if all have started at once."""
     members: tuple[KnownMember, ...] = ()

@@ -27,6 +27,11 @@ UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
 _NAME_THE_MEMBERS: Final = ("recover", "restore", "doctor", "status")
 """For these commands, it is only evidence how the cluster was found."""
+_FOLLOW_THE_CLUSTER: Final = (
+    *("balsadm", "status", "doctor", "top", "ui", "recover", "restore", "rollback", "k8s delete", "k8s undo"),
+    *("member", "restart", "upgrade", "certs", "protect", "backup run", "backup follow"),
+)
+"""The commands that compare the cluster with the cluster file. The guard follows it in a thread of its own."""
 _ACCEPTING: Final = ("--yes", "--accept-risk")
 
 
@@ -99,7 +104,16 @@ class Context:
             if (connection := borrow_certificates(connection)).borrowed_from and not self._has_borrowed:
                 self._has_borrowed = True
                 self.output.note("detected.certificates", host=connection.borrowed_from)
+        if connection.cluster is not None and self._follows_cluster:
+            from balsad.balsadm.invocation.following import follow_cluster
+
+            return follow_cluster(self, connection, uses_ssh=not self.given("skip-hosts"))
         return connection
+
+    @property
+    def _follows_cluster(self) -> bool:
+        is_offline = self.given("print", "to-dir", "to-file") or self.name == "recover clean"
+        return self.name.startswith(_FOLLOW_THE_CLUSTER) and not is_offline
 
     def announce_cluster(self) -> None:
         """Say which cluster was found, if nothing has named one. Raises Problem if this machine has several."""

@@ -36,7 +36,6 @@ from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
-from balsad.balsadm.operations.engine.cluster_record import update_cluster_file
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes
 from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
@@ -57,7 +56,6 @@ from balsad.balsadm.survey.table.actions import (
     KeepCurrent,
     Operate,
     Rebuild,
-    RecordNewCluster,
     RecoveryAction,
     RestartControlPlanes,
     StartMembers,
@@ -289,8 +287,6 @@ class Recovery:
                 self._start(report, situation)
             case KeepCurrent():
                 self._keep_current(report)
-            case RecordNewCluster():
-                self._record_new_cluster(action)
             case RestartControlPlanes():
                 self._restart_control_planes(report, action)
             case Rebuild():
@@ -302,13 +298,6 @@ class Recovery:
         """The interrupted run would have ended with this. Kubernetes is restarted for the operator."""
         if all(visit.installation.installer is not Installer.KUBEADM for visit in report.visits.values()):
             self.output.show(Report(later_steps=[NextStep(Note("clients.after-rebuild", {}))]))
-
-    def _record_new_cluster(self, action: RecordNewCluster) -> None:
-        plan = [self.context.text("step.record-new-id", id=action.cluster_id)]
-        self.context.confirm(plan)
-        update_cluster_file(self.session, self.output.text, action.cluster_id, {})
-        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
-        self.session.close()
 
     def _restart_control_planes(self, report: Examination, action: RestartControlPlanes) -> None:
         hosts = tuple(report.visits[name].installation.host for name in action.members)

@@ -76,7 +76,7 @@ def test_another_machine_with_the_old_cluster_file_finishes_the_rebuild(before, 
         with another_machine(cluster, monkeypatch):
             for command in (["status"], ["doctor", "--skip-hosts"]):
                 assert finding(run(*command, code=1), "rebuild-unfinished")["facts"]["members"] == "m2, m3"
-            assert commands(run("recover", "--yes")) == ["", "recover member m2", "recover member m3"]
+            assert commands(run("recover", "--yes")) == ["recover member m2", "recover member m3"]
 
         returned = run("recover", "--yes")
         assert (commands(returned), returned.get("next")) == (["recover abandon"], None)

@@ -10,7 +10,7 @@ from balsad.balsadm.hosts.rebuild_record import RebuildRecord, agreed_record
 from balsad.balsadm.survey.readings.cluster import OpenRepair
 from balsad.balsadm.survey.readings.rebuild import RetiredBecause, WaitingHost
 from balsad.balsadm.survey.situations import situations
-from balsad.balsadm.survey.table.actions import RecordNewCluster, RecoverMember, RemoveLost, RestartControlPlanes
+from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost, RestartControlPlanes
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import RECOVER, SituationId
 from tests.kit.balsadm.surveys import RETIRED, half_rebuilt, survey
@@ -59,7 +59,6 @@ def test_one_record_is_enough_to_end_a_wait_and_those_of_other_clusters_do_not_c
         (half_rebuilt(WaitingHost.UNCONFIRMED), (), None),
         (half_rebuilt(WaitingHost.NOT_VISITED), (), None),
         (half_rebuilt(control_planes=("m1",)), (), RestartControlPlanes(("m1",))),
-        (replace(BOTH_WAIT, recorded_id="a"), (), RecordNewCluster("b")),
     ],
 )
 def test_only_a_member_whose_host_confirms_it_is_added_unasked(facts, gone, action):

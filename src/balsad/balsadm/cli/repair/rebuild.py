@@ -37,7 +37,7 @@ from balsad.balsadm.operations.rebuild.planning.request import parse_members, wa
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
 from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
 from balsad.balsadm.operations.rebuild.sources.v2_data import can_start_with_v2
-from balsad.balsadm.operations.rebuild.succession import reached_revision
+from balsad.balsadm.operations.rebuild.succession import read_past
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
 from balsad.balsadm.texts import Note
@@ -129,7 +129,7 @@ def named_cluster(context: Context) -> ClusterClient | None:
 
 
 def known_revision(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> int:
-    return reached_revision(context.session, context.output, cluster, origin_of(context, source))
+    return read_past(context.session, context.output, cluster, origin_of(context, source)).revision
 
 
 def _can_start_with_v2(cluster: ClusterClient | None, hosts: list[MemberHost]) -> bool:

@@ -56,6 +56,8 @@ class ClusterPlan:
     """The initial cluster token, from which etcd derives the new IDs."""
     old_cluster_id: str = field(default="", metadata={STORED_AS: "cluster_id"})
     """The ID of the old cluster, whose logs are preferred to those of any other; empty if it is unknown."""
+    predecessor_ids: tuple[str, ...] = ()
+    """The IDs of the clusters whose place the new one takes."""
     old_members: tuple[KnownMember, ...] = field(default=(), metadata={STORED_AS: "known"})
     """The old member list, with the old addresses. For a snapshot, it is the list in that file."""
     gone: tuple[KnownMember, ...] = ()
@@ -159,6 +161,7 @@ class ClusterPlan:
             cluster_id=self.written_cluster_id,
             revision=self.revision,
             replaced_id=self.old_cluster_id,
+            predecessor_ids=self.predecessor_ids,
             first_member=self.first_member,
             members=tuple(
                 KnownMember(

@@ -3,7 +3,7 @@
 No single place knows the old cluster's last revision after an outage, so every place that may know it is asked. One
 that cannot be read must not prevent the repair.
 
-The planner of a rebuild calls `reached_revision`, `earlier_rebuilds` and `revisions_on_hosts`. The operation calls
+The planner of a rebuild calls `read_past`, `earlier_rebuilds` and `revisions_on_hosts`. The operation calls
 `start_timeline` before the new members start. A *timeline* is one unbroken history of revisions in a backup target;
 each restore begins one.
 """
@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin, highest_revision, record_restore
 from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.configuration.policy import histories_at
 from balsad.balsadm.backup.configuration.settings import OPTIONS, BackupSettings
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.journal import FILE, Journal
@@ -42,10 +43,16 @@ from balsad.errors import RequestError
 _RESPONSE_S: Final = 2.0
 
 
-def reached_revision(
-    session: ClusterSession, output: Reporter, cluster: ClusterClient | None, origin: RestoreOrigin
-) -> int:
-    """Return a lower bound of the old revision, from responding members, the backups and this machine's journals."""
+class Past(NamedTuple):
+    revision: int
+    """A lower bound of the old revision."""
+    cluster_ids: frozenset[str]
+    """The IDs that the cluster has had, by its backups."""
+
+
+def read_past(session: ClusterSession, output: Reporter, cluster: ClusterClient | None, origin: RestoreOrigin) -> Past:
+    """Ask the responding members, the backups and this machine's journals."""
+    identity, cluster_ids = _identity(session, cluster_id=""), set()
     revisions = list(_rebuilt_revisions(output, session.connection.title))
     if cluster is not None:
         revisions += cluster.run(_live_revisions(cluster.client))
@@ -55,8 +62,10 @@ def reached_revision(
         except Problem as problem:
             output.add_note("rebuild.target-unread", reason=output.text.reason(problem.id, problem.facts))
         else:
-            revisions.append(highest_revision(catalog, _identity(session, cluster_id=""), origin))
-    return max(revisions, default=0)
+            revisions.append(highest_revision(catalog, identity, origin))
+            for history in histories_at(catalog, identity):
+                cluster_ids |= {stored.timeline.cluster_id for stored in history.timelines}
+    return Past(max(revisions, default=0), frozenset(cluster_ids))
 
 
 class EarlierRebuilds(NamedTuple):
@@ -64,6 +73,8 @@ class EarlierRebuilds(NamedTuple):
     """The highest at which one has begun; 0 without any."""
     may_lack_one: bool
     """Whether a record that could name another is unknown."""
+    cluster_ids: frozenset[str]
+    """Of the clusters that they have made or replaced."""
 
 
 def earlier_rebuilds(output: Reporter, hosts: Sequence[MemberHost]) -> EarlierRebuilds:
@@ -76,6 +87,7 @@ def earlier_rebuilds(output: Reporter, hosts: Sequence[MemberHost]) -> EarlierRe
             return problem
 
     revisions, may_lack_one = [0], False
+    cluster_ids: set[str] = set()
     for host, records in zip(hosts, on_all(hosts, read), strict=True):
         if isinstance(records, Problem):
             reason = output.text.reason(records.id, records.facts)
@@ -83,11 +95,12 @@ def earlier_rebuilds(output: Reporter, hosts: Sequence[MemberHost]) -> EarlierRe
             may_lack_one = True
         elif records.rebuild is not None:
             revisions.append(records.rebuild.revision)
+            cluster_ids |= {records.rebuild.cluster_id, records.rebuild.replaced_id, *records.rebuild.predecessor_ids}
         elif records.settled is not None:
             revisions.append(records.settled.rebuilt_at or 0)
         elif records.retirement is not None and records.retirement.is_unknown:
             may_lack_one = True
-    return EarlierRebuilds(max(revisions), may_lack_one)
+    return EarlierRebuilds(max(revisions), may_lack_one, frozenset(cluster_ids))
 
 
 def revisions_on_hosts(output: Reporter, hosts: Sequence[MemberHost]) -> list[int]:
@@ -98,7 +111,7 @@ def revisions_on_hosts(output: Reporter, hosts: Sequence[MemberHost]) -> list[in
         try:
             return read_db(host, plausible_revision)
         except FilesInUse:
-            return None  # `reached_revision` has asked the running members
+            return None  # `read_past` has asked the running members
         except Problem as problem:
             return Unknown(output.text.reason(problem.id, problem.facts))
 

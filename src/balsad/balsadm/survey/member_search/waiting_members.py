@@ -149,7 +149,6 @@ def _with_unfinished(
         operation=record.operation,
         machine=record.machine,
         cluster_id=record.cluster_id,
-        replaced_id=record.replaced_id,
         waiting=tuple(waiting),
         control_planes=tuple(stale),
     )

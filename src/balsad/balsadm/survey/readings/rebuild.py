@@ -35,7 +35,6 @@ class UnfinishedRebuild:
     machine: str
     """Where it ran."""
     cluster_id: str
-    replaced_id: str = ""
     waiting: tuple[WaitingMember, ...] = ()
     control_planes: tuple[str, ...] = ()
     """The voters on whose hosts it has not restarted Kubernetes. Only a thorough survey finds them."""

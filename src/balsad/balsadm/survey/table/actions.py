@@ -32,13 +32,6 @@ class KeepCurrent:
 
 
 @dataclass(frozen=True)
-class RecordNewCluster:
-    """Put the ID of a cluster that was rebuilt from another machine in this machine's cluster file."""
-
-    cluster_id: str
-
-
-@dataclass(frozen=True)
 class RestartControlPlanes:
     """Restart Kubernetes on the hosts of these members, as their rebuild would have done."""
 
@@ -90,7 +83,7 @@ class Operate:
         return of_plain(cls, fields) if fields.get("kind") == cls.command else None
 
 
-RecoveryAction: TypeAlias = StartMembers | KeepCurrent | RecordNewCluster | RestartControlPlanes | Operate
+RecoveryAction: TypeAlias = StartMembers | KeepCurrent | RestartControlPlanes | Operate
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,6 @@
 
 It yields one step, and the next survey finds the following one. The first row that applies decides:
 
-    the cluster file has the ID of the replaced cluster   record the new one
     a voter's control plane was not restarted             restart it
     a waiting member was declared lost                    `member remove`
     its host confirms that it waits                       `recover member`
@@ -21,7 +20,7 @@ from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.survey.readings.rebuild import RetiredBecause, WaitingHost, WaitingMember
-from balsad.balsadm.survey.table.actions import RecordNewCluster, RecoverMember, RemoveLost, RestartControlPlanes
+from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost, RestartControlPlanes
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId, offered, recover_with
 
@@ -35,9 +34,7 @@ def unfinished_rebuild(case: Case) -> Iterator[Situation]:
         return
     situation = Situation(SituationId.UNFINISHED_REBUILD, rebuild.names or rebuild.control_planes, RECOVER)
     gone = [member for member in rebuild.waiting if member.name in case.answers.gone]
-    if case.facts.recorded_id and case.facts.recorded_id == rebuild.replaced_id:
-        yield replace(situation, action=RecordNewCluster(rebuild.cluster_id))
-    elif rebuild.control_planes:
+    if rebuild.control_planes:
         yield replace(situation, action=RestartControlPlanes(rebuild.control_planes))
     elif gone:
         yield replace(situation, action=RemoveLost(gone[0].name))

@@ -63,6 +63,8 @@ TEXTS: Final[dict[str, str]] = {
     "space.then-member": "{member} was skipped because it does not respond. To repair it:",
     "space.left-out": "Skipping members that do not respond: {members}. While another member is defragmented, the cluster may have no quorum and requests will wait.",
     "recover.moved": "Member addresses changed. Updated the endpoints in {path}: {endpoints}",
+    "cluster.followed": "{name} was rebuilt, restored or moved by balsadm. It now has the ID {id} and the endpoints {endpoints}.",
+    "cluster.followed-unsaved": "This applies only to this command, because the cluster file was not updated: {reason}",
     "problem.cluster-file-outdated": "The operation is complete; do not run it again. The cluster file still has old values for {name}, which you must replace: {changes}. {cause}",
     "problem.member-hidden": "{name} cannot be reached from this machine at {endpoint}: {reason}. The repair must contact every member; nothing was changed. Run it on a machine that reaches all members.",
     "problem.two-places": "The former host of {member}, {place}, has newer data ({path}) than the newest current member, {other} on {other_place} ({other_path}). Nothing was changed. Choose the source: --from {other}, or --members NAME=PEER-URL,... with the former address of {member}.",
@@ -240,5 +242,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
     "salvage.unchecked": "No loss was found. The WAL does not reproduce the cluster's whole history, so the database could be checked against it only in part. After the repair, compare it with a backup: $ balsadm diff --from backup:latest",
-    "problem.other-cluster-serves": "{endpoint} serves as cluster {found} instead of {wanted}, and has data of its own. Nothing was changed. If that is the repaired cluster, set its `id` in the cluster file. If its members restarted empty, `{next}` brings back the old data and discards their newer writes.",
+    "problem.other-cluster-serves": "{endpoint} serves as cluster {found} instead of {wanted}, and has data of its own. Nothing was changed. If you repaired it manually, set its `id` in the cluster file. If its members restarted empty, `{next}` brings back the old data and discards their newer writes.",
 }

@@ -242,7 +242,6 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unfinished-rebuild.lost": "The host of {members} is unreachable or has no etcd. If it can come back, start it, and run `recover` again. ¶If it is lost for good; with --address {members}=ADDRESS, another host takes its place:",
     "situation.removed.retired": "¶If {members} should be a member:",
     "otherwise.removed.retired": "If it is not needed: {command}",
-    "step.record-new-id": "set the ID of the rebuilt cluster, {id}, in this machine's cluster file",
     "step.record-removal": "record on the hosts that {member} is not to join",
     "membership.removal-recorded": "{member} is not a member, and is no longer expected to join.",
     "member.promoted": "{name} is a voter now, and has the same keys as the leader.",

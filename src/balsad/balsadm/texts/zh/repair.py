@@ -63,6 +63,8 @@ TEXTS: Final[dict[str, str]] = {
     "space.then-member": "{member} 无响应，已跳过。要修复它：",
     "space.left-out": "跳过无响应的成员：{members}。对其他成员做碎片整理时，集群可能没有多数派，请求会等待。",
     "recover.moved": "成员地址已变化。已更新 {path} 中的 endpoints：{endpoints}",
+    "cluster.followed": "{name} 已由 balsadm 重建、恢复或迁移。它现在的 ID 是 {id}，端点是 {endpoints}。",
+    "cluster.followed-unsaved": "这只对本次命令有效，因为未能更新集群文件：{reason}",
     "problem.cluster-file-outdated": "操作已完成，请勿再次运行。集群文件中 {name} 仍是旧值，需要手动替换：{changes}。{cause}",
     "problem.member-hidden": "本机无法通过 {endpoint} 访问 {name}：{reason}。修复需要连接每个成员，未做任何更改。请在能访问所有成员的机器上运行。",
     "problem.two-places": "{member} 的原主机 {place} 上的数据（{path}）比现有成员中最新的 {other}（{other_place}，{other_path}）还新。未做任何更改。请选择数据源：--from {other}，或用 --members NAME=PEER-URL,... 指定 {member} 的原地址。",
@@ -240,5 +242,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
     "salvage.unchecked": "未发现数据丢失。WAL 无法重现集群的完整历史，因此只能用它检查数据库的一部分。修复后请与备份比对：$ balsadm diff --from backup:latest",
-    "problem.other-cluster-serves": "{endpoint} 正以集群 {found}（而不是 {wanted}）的身份提供服务，并且有自己的数据。未做任何更改。如果它是修复后的集群，请在集群文件中设置它的 `id`。如果它的成员是丢失数据后重新启动的，`{next}` 会恢复旧数据，并丢弃它们之后的写入。",
+    "problem.other-cluster-serves": "{endpoint} 正以集群 {found}（而不是 {wanted}）的身份提供服务，并且有自己的数据。未做任何更改。如果你手动修复过它，请在集群文件中设置它的 `id`。如果它的成员是丢失数据后重新启动的，`{next}` 会恢复旧数据，并丢弃它们之后的写入。",
 }

@@ -242,7 +242,6 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unfinished-rebuild.lost": "{members} 的主机无法访问或没有 etcd。如果它能够恢复，请启动它，再次运行 `recover`。¶如果它已永久丢失（加上 --address {members}=ADDRESS 可由另一台主机接替）：",
     "situation.removed.retired": "¶如果 {members} 应当是成员：",
     "otherwise.removed.retired": "如果不再需要它：{command}",
-    "step.record-new-id": "将重建后集群的 ID {id} 写入本机的集群配置文件",
     "step.record-removal": "在各主机上记录 {member} 不再加入",
     "membership.removal-recorded": "{member} 不是成员，集群也不再等待它加入。",
     "member.promoted": "{name} 已成为投票成员，键与 leader 一致。",

@@ -39,7 +39,7 @@ from balsad.balsadm.operations.rebuild.planning.old_hosts import FoundMembers, H
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.rebuild.refusals.quorum import find_emptied_members, quorum_refusal
 from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_second_cluster
-from balsad.balsadm.operations.rebuild.succession import earlier_rebuilds, reached_revision
+from balsad.balsadm.operations.rebuild.succession import earlier_rebuilds, read_past
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import report_data_dir
 from balsad.balsadm.texts import Note
@@ -83,8 +83,9 @@ class LayoutPlanner:
         may_lack_members = not request.names_members and sum(bool(member.id) for member in old_cluster.members) <= 1
         lists = [old_cluster, self.source_members]
         refuse_second_cluster(self.cluster, hosts, gone, lists, may_lack_members=may_lack_members)
-        reached = reached_revision(self.session, self.output, self.cluster, request.origin)
+        past = read_past(self.session, self.output, self.cluster, request.origin)
         earlier = earlier_rebuilds(self.output, hosts)
+        old_ids = {*past.cluster_ids, *earlier.cluster_ids, *self._old_ids(found, hosts)}
         return ClusterPlan(
             hosts=tuple(hosts),
             members=tuple(joining_names),
@@ -93,11 +94,21 @@ class LayoutPlanner:
             stamp=stamp,
             token=f"recovered-{stamp}",
             old_cluster_id=self.session.recorded_id,
+            predecessor_ids=tuple(sorted(old_ids - {""})),
             old_members=old_cluster.members,
             origin=request.origin,
-            old_revision_min=max(reached, earlier.revision),
+            old_revision_min=max(past.revision, earlier.revision),
             may_follow_rebuild=earlier.may_lack_one,
         )
+
+    def _old_ids(self, found: FoundMembers, hosts: Sequence[MemberHost]) -> set[str]:
+        """A source that was taken at other addresses may be that of a cluster which lives on."""
+        ids = {self.session.recorded_id, *(membership.cluster_id for membership in self.session.recorded)}
+        ids.add(found.roster.membership.cluster_id)
+        peer_urls = {url for host in hosts for url in host.peer_urls}
+        if any(peer_urls.intersection(member.peer_urls) for member in self.source_members.members):
+            ids.add(self.source_members.cluster_id)
+        return ids
 
     def _left_behind(self, known: Membership, hosts: Sequence[MemberHost]) -> tuple[KnownMember, ...]:
         """Return the old members that are not stopped, with the client URLs at which they must not serve."""

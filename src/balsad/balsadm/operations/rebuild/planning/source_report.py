@@ -61,7 +61,7 @@ class SourceReport:
             return
         try:
             saved = stored_revision(BackupSettings(self.session, {}), with_queue=True)
-        except Problem:  # `reached_revision` has already reported the unreadable target
+        except Problem:  # `read_past` has already reported the unreadable target
             return
         if log.revision < saved:
             remedy = RestoreCopy("latest", self.request.action.gone).line

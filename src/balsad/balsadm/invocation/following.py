@@ -1,0 +1,77 @@
+"""Keeps this machine's cluster file on its cluster, after another machine has rebuilt, restored or moved that.
+
+    the recorded cluster has a leader                 nothing changes; this costs one request
+    a server responds with another ID                 it is followed if a host's record proves the succession
+    only this machine's stopped member has a record   it is followed, but only for this command
+    the same members respond at other addresses       the endpoints follow
+    anything else                                     nothing changes, and the command reports or refuses it
+
+The proof is the record of a rebuild (hosts/rebuild_record.py). The backup target only says where else to ask.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.cluster.probing import reach
+from balsad.balsadm.cluster.session import FAILURES, ClusterSession
+from balsad.balsadm.config import cluster_file
+from balsad.errors import AuthFailedError, PermissionDeniedError, RequestError, UserEmptyError
+
+if TYPE_CHECKING:
+    from balsad.balsadm.invocation.context import Context
+    from balsad.client.client import Client
+
+_RESPONSE_S: Final = 1.0
+
+
+def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool = True) -> Connection:
+    """Return the connection to the cluster as it is now, and save that in the cluster file unless this is a dry run."""
+    cluster = connection.cluster
+    if cluster is None or connection.statefulset is not None or connection.discovery_srv:
+        return connection
+    session = ClusterSession(context.flags, context.session.console, context.name)
+    session.connection, successor = connection, None
+    with closing(session), suppress(*FAILURES):  # The command meets the same failure, and explains it.
+        if (session.recorded_id or session.recorded) and not _is_in_place(session):
+            from balsad.balsadm.operations.rebuild.successor_search import find_successor
+
+            successor = find_successor(session, uses_ssh=uses_ssh, may_prompt=context.name != "guard")
+    if successor is None:
+        return connection
+
+    settings = {**cluster.settings, "endpoints": list(successor.endpoints)}
+    if cluster.text("id"):
+        settings["id"] = successor.cluster_id
+    if not (changes := cluster_file.changes_between(cluster.settings, settings)):
+        return connection
+    facts = {"name": cluster.name, "id": successor.cluster_id, "endpoints": ", ".join(successor.endpoints)}
+    context.output.note("cluster.followed", **facts)
+    if successor.responds and not context.requested.get("dry-run"):
+        try:
+            cluster_file.update_cluster(cluster.path, cluster.name, changes)
+        except Problem as problem:
+            context.output.note("cluster.followed-unsaved", reason=context.text.reason(problem.id, problem.facts))
+    has_own_endpoints = list(connection.endpoints) != cluster.endpoints
+    endpoints = connection.endpoints if has_own_endpoints else successor.endpoints
+    return replace(connection, cluster=replace(cluster, settings=settings), endpoints=endpoints)
+
+
+def _is_in_place(session: ClusterSession) -> bool:
+    """Whether the first endpoint that responds shows the recorded cluster with a leader, or rejects the login."""
+
+    async def ask(client: Client) -> bool:
+        try:
+            await reach(client, _RESPONSE_S)
+            status = await client.maintenance.status(timeout=_RESPONSE_S)
+        except RequestError as error:
+            return isinstance(error, AuthFailedError | PermissionDeniedError | UserEmptyError)
+        finally:
+            await client.close()
+        return bool(status.leader) and session.recorded_id in ("", f"{status.header.cluster_id:x}")
+
+    return session.call(ask(make_client(session.connection, session.loop, session.console)))
