@@ -114,6 +114,8 @@ def main():
             make(mistake, hosts)
             # A server that was never added leaves no trace on the other hosts.
             places = [mistake.culprit] if mistake.cause == "not-added" or mistake.hosts else ["m1", mistake.culprit]
+            if mistake.serves_alone:
+                places = ["m1"]
             missed += [f"{name} on {at}" for at in places if not names_cause(first_screen(hosts[at]), mistake)]
     assert not missed, missed
 

@@ -77,6 +77,8 @@ class Mistake:
     """The hosts that have it; by default the last one."""
     founders: int = 3
     """How many members serve before the host is added; 3 at a first installation."""
+    serves_alone: bool = False
+    """Whether it founds a healthy cluster of its own, so that only the other hosts see the mistake."""
 
     @property
     def culprit(self):
@@ -176,7 +178,7 @@ MISTAKES = {
     "spaces_in_list": Mistake(
         setting("initial-cluster", cluster_of(*ADDRESSES).replace(",", ", ")), "first-start", "has spaces"
     ),
-    "misspelled_list": Mistake(_misspelled_list, "first-start", "ETCD_INITAL_CLUSTER.*misspelled"),
+    "misspelled_list": Mistake(_misspelled_list, "first-start", "ETCD_INITAL_CLUSTER.*misspelled", serves_alone=True),
     "other_listen_port": Mistake(
         setting("listen-peer-urls", "https://10.0.0.33:2381"), "peer-url-unserved", "LISTEN_PEER_URLS"
     ),
