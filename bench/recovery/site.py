@@ -25,7 +25,7 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.history.verifier import trim
+from balsad.balsadm.history.opening.verifier import trim
 from balsad.client import Client
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes.large_store import key_of, write_db

@@ -13,10 +13,10 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from balsad.balsadm.history.intact_data import NotIntactError, applied_log
-from balsad.balsadm.history.logged_puts import LoggedPuts
-from balsad.balsadm.history.v2_keys import read_v2
-from balsad.balsadm.history.verifier import trim
+from balsad.balsadm.history.opening.v2_keys import read_v2
+from balsad.balsadm.history.opening.verifier import trim
+from balsad.balsadm.history.wal_replay.intact_data import NotIntactError, applied_log
+from balsad.balsadm.history.wal_replay.logged_puts import LoggedPuts
 from balsad.balsadm.operations.member_data.archives import restore_options, skipped_index
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import apply_whole_log, choose_survivor
 from balsad.balsadm.survey.member_files.local_positions import read_log_end

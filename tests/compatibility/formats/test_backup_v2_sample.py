@@ -5,7 +5,7 @@ import shutil
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.opening.v2_keys import V2State
 from tests.kit.samples import FORMAT_SAMPLES
 
 DAY_NS = 86400 * 10**9

@@ -16,7 +16,7 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.stored_command import decode_advice
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
-from balsad.balsadm.history.lost_objects import LostObjects
+from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes

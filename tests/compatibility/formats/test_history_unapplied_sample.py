@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from balsad.balsadm.history.log_entries import export_entries
+from balsad.balsadm.history.wal_replay.log_entries import export_entries
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.raft.messages import Entry, EntryType
 from tests.kit.samples import FORMAT_SAMPLES

@@ -4,7 +4,7 @@ import json
 import shutil
 
 from balsad.balsadm.base.journal import Journal
-from balsad.balsadm.history.lease_rule import Holder
+from balsad.balsadm.history.writing.lease_rule import Holder
 from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, KeptHolders, KeptKey
 from tests.kit.samples import FORMAT_SAMPLES
 

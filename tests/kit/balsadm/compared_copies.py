@@ -1,6 +1,6 @@
 """Copies of the data as plain values, for tests of the table of situations."""
 
-from balsad.balsadm.history.comparison import Comparison, Side
+from balsad.balsadm.history.comparing.comparison import Comparison, Side
 
 
 def own_keys(ours: int, theirs: int, common: int | None = 10) -> Comparison:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from balsad.balsadm.history.comparison import KeySet, Past, pack_entry
+from balsad.balsadm.history.comparing.comparison import KeySet, Past, pack_entry
 from balsad.server.mvcc.protocols import NoLeases
 from balsad.server.mvcc.store import Store
 from balsad.server.proto.kv_pb2 import KeyValue

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.comparing.comparison import compare
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes, advice_after_rebuild
 from balsad.balsadm.operations.rebuild.result.outcome import closing_sentences
 from balsad.balsadm.survey.judgement import judge

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import Version
-from balsad.balsadm.history.verified_state import verified
+from balsad.balsadm.history.writing.verified_state import verified
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions
 from balsad.balsadm.operations.rollback import Rollback
 from balsad.client import Client

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.history.merge import plan_merge
+from balsad.balsadm.history.comparing.comparison import compare
+from balsad.balsadm.history.comparing.merge import plan_merge
 from tests.kit.balsadm.key_histories import History
 
 pytestmark = pytest.mark.long

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.history.wal_replay.salvage import salvage
 from balsad.balsadm.survey.member_files.local_positions import read_copy
 from balsad.sim import rebuild
 from balsad.sim.plan import plan_of

@@ -146,7 +146,7 @@ def _recover() -> list[Command]:
             "repair.recover:leader",
             *change_flags(),
             changes=True,
-            operations={"leader": "recover.move_leader:MoveLeader"},
+            operations={"leader": "small_repairs.move_leader:MoveLeader"},
             result={**REPAIR, "member": str},
         ),
         Subcommand(

@@ -32,7 +32,7 @@ from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import error_texts, run_balsadm
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.runner import run_action
-from balsad.balsadm.operations.recover.compaction import compaction
+from balsad.balsadm.operations.small_repairs.compaction import compaction
 from balsad.balsadm.survey.api_facts import initial_facts
 
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")

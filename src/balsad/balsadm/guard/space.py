@@ -12,7 +12,7 @@ from balsad.balsadm.doctor.checks import with_alerting
 from balsad.balsadm.doctor.checks.declaration import Alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.history import usage
+from balsad.balsadm.history.space import usage
 from balsad.balsadm.invocation.context import Context, SilentContext
 
 _SPACE_ALERTS: Final = with_alerting(Alerting.WITH_PREFIXES)

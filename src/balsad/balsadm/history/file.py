@@ -17,8 +17,8 @@ from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.paging import common_start
-from balsad.balsadm.history.data_dir import refuse_running
-from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
+from balsad.balsadm.history.opening.data_dir import refuse_running
+from balsad.balsadm.history.opening.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.state import Deletion, Version, merge_deletions
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.encoding import decode
@@ -81,7 +81,7 @@ class FileState:
 
     def verify(self) -> None:
         """Check the whole file before its keys are written to a cluster. Raises Problem."""
-        from balsad.balsadm.history.verifier import verify_source
+        from balsad.balsadm.history.opening.verifier import verify_source
 
         if self.defect is not None:
             raise self.defect

@@ -21,7 +21,7 @@ from balsad.ctl.console import Console
 if TYPE_CHECKING:
     from balsad.balsadm.backup.configuration.settings import BackupSettings
     from balsad.balsadm.cluster.connection import Connection
-    from balsad.balsadm.history.sources import Sources
+    from balsad.balsadm.history.opening.sources import Sources
 
 UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""

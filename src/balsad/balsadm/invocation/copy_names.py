@@ -18,9 +18,9 @@ from typing import Final, TypeVar
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import BackupMissing, DirectoryMissing, DoesNotRestore, InvalidTime, Problem
-from balsad.balsadm.history.data_dir import db_file_in, member_dir, readable_part
-from balsad.balsadm.history.points import BACKUP, FILE, open_state
-from balsad.balsadm.history.sources import OpenedSource, Sources, opened_source
+from balsad.balsadm.history.opening.data_dir import db_file_in, member_dir, readable_part
+from balsad.balsadm.history.opening.points import BACKUP, FILE, open_state
+from balsad.balsadm.history.opening.sources import OpenedSource, Sources, opened_source
 from balsad.balsadm.history.state import State
 
 T = TypeVar("T")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.history.key_groups import KeyTally
-from balsad.balsadm.history.lost_objects import find_lost_objects
+from balsad.balsadm.history.comparing.key_groups import KeyTally
+from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.loss_report import ways_back
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.readings.copies import DataCopy, with_distinct_keys

@@ -40,7 +40,7 @@ from balsad.balsadm.base.state_dir import scratch_dir, state_dir
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange, SavedFiles
-from balsad.balsadm.history.sources import advising
+from balsad.balsadm.history.opening.sources import advising
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Note
 

@@ -10,8 +10,8 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 )
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.shell import command_line, quote
-from balsad.balsadm.history.objects import ROOT
-from balsad.balsadm.history.sources import Sources
+from balsad.balsadm.history.kubernetes.objects import ROOT
+from balsad.balsadm.history.opening.sources import Sources
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION
 

@@ -41,8 +41,8 @@ from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
-from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
+from balsad.balsadm.operations.small_repairs.start_members import disabled_at_boot, start_members
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth

@@ -17,10 +17,10 @@ from balsad.balsadm.cluster.call_problem import UnreachableError
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.contents import Share, shares
-from balsad.balsadm.history.descent import Subtree, descend
-from balsad.balsadm.history.objects import ROOT, kind_name
-from balsad.balsadm.history.usage import describe_responsible, label
+from balsad.balsadm.history.kubernetes.objects import ROOT, kind_name
+from balsad.balsadm.history.space.contents import Share, shares
+from balsad.balsadm.history.space.descent import Subtree, descend
+from balsad.balsadm.history.space.usage import describe_responsible, label
 from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer

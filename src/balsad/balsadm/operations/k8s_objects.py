@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
-from balsad.balsadm.history.live import CALL_S, LiveState
-from balsad.balsadm.history.objects import (
+from balsad.balsadm.history.kubernetes.objects import (
     Object,
     is_kind,
 )
+from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.state import State
+from balsad.balsadm.history.writing.key_writer import KeyWrite, KeyWriter
 from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.finalizers import finalizers_of, without_finalizers
 from balsad.balsadm.k8s.stored import How, find_stored, read_stored

@@ -13,11 +13,11 @@ from typing import Any
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.history.key_writer import KeyWrite
+from balsad.balsadm.history.kubernetes.object_layout import CLAIMS, VOLUMES, ObjectLayout
+from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan
+from balsad.balsadm.history.kubernetes.objects import is_being_deleted
 from balsad.balsadm.history.live import CALL_S
-from balsad.balsadm.history.object_layout import CLAIMS, VOLUMES, ObjectLayout
-from balsad.balsadm.history.object_plan import ObjectPlan
-from balsad.balsadm.history.objects import is_being_deleted
+from balsad.balsadm.history.writing.key_writer import KeyWrite
 from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.values import decode
 from balsad.client import Client

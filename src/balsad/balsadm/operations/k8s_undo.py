@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator, Sequence
 from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.changes import PART_KEYS, Difference, differences
 from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.kubernetes.object_layout import EVENTS, STATEFULSETS, ObjectLayout
+from balsad.balsadm.history.kubernetes.object_plan import ClaimIndex
+from balsad.balsadm.history.kubernetes.objects import below
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.object_layout import EVENTS, STATEFULSETS, ObjectLayout
-from balsad.balsadm.history.object_plan import ClaimIndex
-from balsad.balsadm.history.objects import below
 from balsad.balsadm.history.state import State
-from balsad.balsadm.history.verified_state import VerifiedState
+from balsad.balsadm.history.writing.verified_state import VerifiedState
 from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.links import read_links
 from balsad.balsadm.operations.k8s_objects import read_metadata, without_foreign_finalizers

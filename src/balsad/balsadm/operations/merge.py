@@ -13,16 +13,16 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.changes import Difference
-from balsad.balsadm.history.comparison import Comparison, KeySet, compare, pack_entry
-from balsad.balsadm.history.deletion_log import DeletionLog
-from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
-from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.comparing.comparison import Comparison, KeySet, compare, pack_entry
+from balsad.balsadm.history.comparing.key_sets import read_file_keys, read_lease_ids, read_live_keys
+from balsad.balsadm.history.comparing.merge import plan_merge
+from balsad.balsadm.history.comparing.merge_marker import MARKER_TTL_S, marker_id
+from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
+from balsad.balsadm.history.kubernetes.objects import is_being_deleted
 from balsad.balsadm.history.live import CALL_S, LiveState
-from balsad.balsadm.history.merge import plan_merge
-from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
-from balsad.balsadm.history.object_layout import ObjectLayout
-from balsad.balsadm.history.objects import is_being_deleted
-from balsad.balsadm.history.verified_state import VerifiedState
+from balsad.balsadm.history.writing.deletion_log import DeletionLog
+from balsad.balsadm.history.writing.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.writing.verified_state import VerifiedState
 from balsad.balsadm.operations.k8s_objects import load_pages
 from balsad.balsadm.operations.old_keys import PagedSelection
 from balsad.client import Client, put_request

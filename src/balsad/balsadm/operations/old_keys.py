@@ -3,13 +3,13 @@
 `rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`
 from a `VerifiedState`, and show the values that this object has:
 
-    plan    leases             no key is taken from its present holder       history/lease_check.py
-            owners and claims  no object that Kubernetes would delete        history/object_plan.py
+    plan    leases             no key is taken from its present holder       history/writing/lease_check.py
+            owners and claims  no object that Kubernetes would delete        history/kubernetes/object_plan.py
             volumes            a warning about claims that will be Lost      k8s_restore_checks.py
             quota              no writes that would raise NOSPACE            write_quota.py
     write   the quota again, since the plan may have waited for an answer
-            plain keys in batches                                            history/key_writer.py
-            Kubernetes' objects in their order, and a check that they stay   history/object_writer.py
+            plain keys in batches                                            history/writing/key_writer.py
+            Kubernetes' objects in their order, and a check that they stay   history/kubernetes/object_writer.py
 
 If `write` fails, `outcome` and `undo` still describe what it has done. Its coroutines raise RequestError and Problem.
 """
@@ -25,20 +25,20 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.paging import common_start
-from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
 from balsad.balsadm.history.changes import Difference
-from balsad.balsadm.history.key_groups import name_keys
-from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
-from balsad.balsadm.history.lease_check import LeaseCheck
-from balsad.balsadm.history.lease_rule import Holder, age_since
+from balsad.balsadm.history.comparing.key_groups import name_keys
+from balsad.balsadm.history.kubernetes.object_layout import VOLUMES, ObjectLayout
+from balsad.balsadm.history.kubernetes.object_order import write_order
+from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan, ObjectPlanner, find_layout
+from balsad.balsadm.history.kubernetes.object_writer import ObjectWriter
 from balsad.balsadm.history.live import TXN_OPS, LiveState
-from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
-from balsad.balsadm.history.object_order import write_order
-from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
-from balsad.balsadm.history.object_writer import ObjectWriter
-from balsad.balsadm.history.rollback import Plan, plan_rollback
 from balsad.balsadm.history.state import shown_key
-from balsad.balsadm.history.verified_state import VerifiedState
+from balsad.balsadm.history.writing.bulk_deletions import deleted_in_bulk
+from balsad.balsadm.history.writing.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
+from balsad.balsadm.history.writing.lease_check import LeaseCheck
+from balsad.balsadm.history.writing.lease_rule import Holder, age_since
+from balsad.balsadm.history.writing.rollback import Plan, plan_rollback
+from balsad.balsadm.history.writing.verified_state import VerifiedState
 from balsad.balsadm.k8s.links import Owner
 from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
 from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader

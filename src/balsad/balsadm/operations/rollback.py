@@ -10,12 +10,12 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history.changes import Difference, differences
-from balsad.balsadm.history.deletion_log import deleted_since
-from balsad.balsadm.history.lease_rule import Holder
+from balsad.balsadm.history.kubernetes.objects import ROOT
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.history.state import State, shown_key
-from balsad.balsadm.history.verified_state import VerifiedState
+from balsad.balsadm.history.writing.deletion_log import deleted_since
+from balsad.balsadm.history.writing.lease_rule import Holder
+from balsad.balsadm.history.writing.verified_state import VerifiedState
 from balsad.balsadm.operations.old_keys import Selection
 from balsad.client import Client
 

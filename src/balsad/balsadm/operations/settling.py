@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.comparison import KeySet, compare
-from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.comparing.comparison import KeySet, compare
+from balsad.balsadm.history.opening.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
 from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting

@@ -11,7 +11,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, call_endpoint, probe_cluster, run_concurrently
-from balsad.balsadm.history.key_writer import TXN_BYTES
+from balsad.balsadm.history.writing.key_writer import TXN_BYTES
 from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.base.go.sizes import humanize_bytes
 from balsad.client import Client

@@ -21,7 +21,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from balsad.balsadm.history.comparison import Comparison, Side
+    from balsad.balsadm.history.comparing.comparison import Comparison, Side
 
 
 class Judgement(StrEnum):

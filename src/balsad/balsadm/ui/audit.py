@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.history.audit import AuditFilter
-from balsad.balsadm.history.audit_rows import Keys, Row, row_of
+from balsad.balsadm.history.audit_log.audit import AuditFilter
+from balsad.balsadm.history.audit_log.audit_rows import Keys, Row, row_of
 from balsad.balsadm.ui.layout import field, heading, notice, sub, table, titled
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, tag
 from balsad.balsadm.ui.visit import Page, Visit

@@ -22,8 +22,8 @@ from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
 from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
-from balsad.balsadm.history.points import search_segments, with_stored, with_stored_deletions
-from balsad.balsadm.history.sources import Sources
+from balsad.balsadm.history.opening.points import search_segments, with_stored, with_stored_deletions
+from balsad.balsadm.history.opening.sources import Sources
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.texts import Texts

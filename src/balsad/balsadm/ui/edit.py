@@ -6,8 +6,8 @@ import asyncio
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.writing.key_writer import KeyWrite
 from balsad.balsadm.ui.editor import conflict_page, editor_page, is_editable, restore_line_ends
 from balsad.balsadm.ui.markup import plain
 from balsad.balsadm.ui.rollback import preview_page

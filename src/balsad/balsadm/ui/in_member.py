@@ -14,8 +14,8 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.history.audit import AuditFilter, Entry
-from balsad.balsadm.history.audit_process import search_in_subprocess
+from balsad.balsadm.history.audit_log.audit import AuditFilter, Entry
+from balsad.balsadm.history.audit_log.audit_process import search_in_subprocess
 from balsad.balsadm.ui.listing import ReadRate
 from balsad.balsadm.ui.samples import Samples
 from balsad.balsadm.ui.site import Site

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.data_dir import member_around, member_dir
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.points import BACKUP, FILE, state_in, time_of_stored
+from balsad.balsadm.history.opening.data_dir import member_around, member_dir
+from balsad.balsadm.history.opening.points import BACKUP, FILE, state_in, time_of_stored
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.visit import OpenedState, split_point

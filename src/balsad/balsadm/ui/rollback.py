@@ -15,11 +15,11 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.changes import Difference
-from balsad.balsadm.history.key_groups import name_keys
-from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.comparing.key_groups import name_keys
+from balsad.balsadm.history.kubernetes.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.objects import before_deletion, is_being_deleted
-from balsad.balsadm.history.verified_state import VerifiedState, verified
+from balsad.balsadm.history.writing.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.writing.verified_state import VerifiedState, verified
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_findings
 from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.texts import Note, Texts

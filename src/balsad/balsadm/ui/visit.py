@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.catalog.chain import Span
     from balsad.balsadm.backup.protection.health import TimelineSummary
     from balsad.balsadm.cluster.members import MemberStatus
-    from balsad.balsadm.history.audit import AuditFilter
+    from balsad.balsadm.history.audit_log.audit import AuditFilter
     from balsad.balsadm.performance.points import Point
     from balsad.balsadm.ui.feed import WriteRequest
     from balsad.balsadm.ui.visitor import Visitor

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Compacted, Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.writing.key_writer import KeyWrite
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
 from balsad.balsadm.ui.listing import Listings, ReadRate, present

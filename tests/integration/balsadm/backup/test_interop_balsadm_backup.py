@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.history.v2_keys import read_v2
+from balsad.balsadm.history.opening.v2_keys import read_v2
 from balsad.testing import Member as UnderTest
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clusters.settling import wait_until_settled

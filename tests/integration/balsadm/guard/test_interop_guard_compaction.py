@@ -8,7 +8,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.invocation.context import SilentContext
 from balsad.balsadm.operations.engine.runner import run_action
-from balsad.balsadm.operations.recover.compaction import compaction
+from balsad.balsadm.operations.small_repairs.compaction import compaction
 from balsad.client.sync import Client
 from tests.kit.balsadm.guard_process import guard_context
 from tests.kit.processes.servers import balsad, start

@@ -11,7 +11,7 @@ from balsad.balsadm.backup.changes.observing import Heartbeats
 from balsad.balsadm.backup.changes.options import Timings
 from balsad.balsadm.backup.formats.observations import Observation
 from balsad.balsadm.backup.targets import open_target
-from balsad.balsadm.history import lease_rule
+from balsad.balsadm.history.writing import lease_rule
 from balsad.client.messages import Permission
 from balsad.client.sync import Client
 from balsad.testing import Member

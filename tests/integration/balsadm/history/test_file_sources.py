@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
+from balsad.balsadm.history.opening.snapshot_file import check_hash, opened_snapshot
 from balsad.server.embed import open_member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.damage import flip_byte

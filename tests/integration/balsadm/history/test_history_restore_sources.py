@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.snapshot_file import opened_snapshot
+from balsad.balsadm.history.opening.snapshot_file import opened_snapshot
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.data_dir import readable_part
 from balsad.balsadm.history.file import FileState
-from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
-from balsad.balsadm.history.verifier import verify_source
+from balsad.balsadm.history.opening.data_dir import readable_part
+from balsad.balsadm.history.opening.verifier import verify_source
+from balsad.balsadm.history.wal_replay.salvage import BaseKind, Salvaged, salvage, salvage_all
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.history.snapshot_file import opened_snapshot
+from balsad.balsadm.history.opening.snapshot_file import opened_snapshot
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.snapshot_files import make_snapshot
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.history.intact_data import NotIntactError, applied_log
-from balsad.balsadm.history.logged_puts import LoggedPuts
-from balsad.balsadm.history.salvage import Salvaged, salvage
+from balsad.balsadm.history.wal_replay.intact_data import NotIntactError, applied_log
+from balsad.balsadm.history.wal_replay.logged_puts import LoggedPuts
+from balsad.balsadm.history.wal_replay.salvage import Salvaged, salvage
 from balsad.client import Client, put_request
 from balsad.client.messages import Compare
 from balsad.errors import RequestError

@@ -7,8 +7,9 @@ from itertools import count
 
 import pytest
 
-from balsad.balsadm.history import deletion_log, key_writer, object_writer
-from balsad.balsadm.history.object_writer import ObjectWriter
+from balsad.balsadm.history.kubernetes import object_writer
+from balsad.balsadm.history.kubernetes.object_writer import ObjectWriter
+from balsad.balsadm.history.writing import deletion_log, key_writer
 from balsad.balsadm.invocation.context import Context
 from balsad.client.kv import KV
 from balsad.client.loops import sleep

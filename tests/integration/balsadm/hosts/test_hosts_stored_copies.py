@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.data_dir import db_of_data_dir
+from balsad.balsadm.history.opening.data_dir import db_of_data_dir
 from balsad.balsadm.hosts import stored_copies
 from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.model.host import MemberHost

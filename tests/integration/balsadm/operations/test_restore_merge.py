@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.key_writer import KeyWriter
+from balsad.balsadm.history.writing.key_writer import KeyWriter
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.copies import reading
 from balsad.client.sync import Client

@@ -28,7 +28,7 @@ from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.restore_points import resolver
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history import verifier
+from balsad.balsadm.history.opening import verifier
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.errors import RequestError

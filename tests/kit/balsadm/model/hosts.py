@@ -34,7 +34,7 @@ from balsad.balsadm.backup.verification import chains, drill, verify
 from balsad.balsadm.cli.backup import backups
 from balsad.balsadm.cli.backup import verify as verify_command
 from balsad.balsadm.cli.repair import restore
-from balsad.balsadm.history import sources
+from balsad.balsadm.history.opening import sources
 from balsad.server.api import mount
 from balsad.server.env.real import RealDisk
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm

@@ -33,8 +33,8 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.repair import restore
-from balsad.balsadm.history import sources, verifier
-from balsad.balsadm.history.snapshot_file import check_hash
+from balsad.balsadm.history.opening import sources, verifier
+from balsad.balsadm.history.opening.snapshot_file import check_hash
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.restore import RestoreOptions
 from tests.kit.balsadm.model.seeds import plan

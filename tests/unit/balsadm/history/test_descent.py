@@ -2,8 +2,8 @@
 
 import pytest
 
-from balsad.balsadm.history.descent import descend
-from balsad.balsadm.history.objects import kind_name
+from balsad.balsadm.history.kubernetes.objects import kind_name
+from balsad.balsadm.history.space.descent import descend
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.history.audit import AuditFilter, search
+from balsad.balsadm.history.audit_log.audit import AuditFilter, search
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 TXN = {

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.history.key_groups import describe_keys
-from balsad.balsadm.history.key_sets import read_file_keys
+from balsad.balsadm.history.comparing.comparison import compare
+from balsad.balsadm.history.comparing.key_groups import describe_keys
+from balsad.balsadm.history.comparing.key_sets import read_file_keys
 from tests.kit.balsadm.key_histories import History
 from tests.kit.balsadm.snapshot_files import make_db
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
+from balsad.balsadm.history.wal_replay.log_entries import export_entries, operation_of, store_request, written_keys
 from balsad.base.wire import bytes_field
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.proto.rpc_pb2 import TxnRequest

@@ -10,7 +10,7 @@ from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, Refusal, Request
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.target_choice import from_best_target
+from balsad.balsadm.history.opening.target_choice import from_best_target
 from tests.kit.balsadm.catalogs import backup, history, segment, timeline
 from tests.kit.balsadm.screen import Screen
 

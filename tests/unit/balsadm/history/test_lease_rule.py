@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from balsad.balsadm.history.lease_rule import Holder, LeaseVerdict, age_since, judge_lease, time_of_file
+from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict, age_since, judge_lease, time_of_file
 
 OLD = Holder(lease=7, create_revision=40)
 

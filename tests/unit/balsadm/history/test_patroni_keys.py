@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from balsad.balsadm.history.patroni import Barrier, find_scopes, restore_scope
+from balsad.balsadm.history.writing.patroni import Barrier, find_scopes, restore_scope
 
 SCOPE = b"/service/pg/"
 

@@ -1,6 +1,6 @@
 """Keys as text."""
 
-from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.comparing.key_groups import describe_keys
 from balsad.balsadm.history.state import shown_key
 
 

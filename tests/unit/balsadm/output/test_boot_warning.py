@@ -6,7 +6,7 @@ from unittest.mock import MagicMock, Mock
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.invocation import recovery
-from balsad.balsadm.operations.recover import start_members
+from balsad.balsadm.operations.small_repairs import start_members
 from balsad.balsadm.survey.table.member_condition import Answers
 from tests.kit.balsadm.scenes import site
 

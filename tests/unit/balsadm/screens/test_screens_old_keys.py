@@ -7,10 +7,10 @@ import pytest
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cli.keys import write_reports as reports
 from balsad.balsadm.cluster.paging import common_start
-from balsad.balsadm.history.key_writer import Outcome
-from balsad.balsadm.history.merge import MergePlan
-from balsad.balsadm.history.object_layout import ObjectLayout
-from balsad.balsadm.history.object_plan import ObjectPlan
+from balsad.balsadm.history.comparing.merge import MergePlan
+from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
+from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan
+from balsad.balsadm.history.writing.key_writer import Outcome
 from balsad.balsadm.operations.old_keys import UndoRange
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note

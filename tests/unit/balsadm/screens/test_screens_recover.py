@@ -12,7 +12,7 @@ from balsad.balsadm.cli.diagnosis.doctor import doctor_report, needs_repair
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
-from balsad.balsadm.history.salvage import BaseKind, Loss, Salvaged
+from balsad.balsadm.history.wal_replay.salvage import BaseKind, Loss, Salvaged
 from balsad.balsadm.invocation.repairs.damaged_data import describe_salvage
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Report

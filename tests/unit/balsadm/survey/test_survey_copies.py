@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import compare, with_v2
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.comparing.comparison import compare, with_v2
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, SettledRecord, parse_origin, parse_record
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice

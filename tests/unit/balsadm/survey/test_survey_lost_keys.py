@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import KeySet, compare, pack_entry
+from balsad.balsadm.history.comparing.comparison import KeySet, compare, pack_entry
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.survey.judgement import Judgement

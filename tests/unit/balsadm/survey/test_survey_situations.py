@@ -14,8 +14,8 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.history.lost_objects import find_lost_objects
+from balsad.balsadm.history.comparing.comparison import compare
+from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, MisplacedData, Obstacle, Rival

@@ -10,7 +10,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cli.diagnosis.copy_report import describe_copies, note_copies
 from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.history.comparing.comparison import KeySet, compare
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, UnitMasked
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation

@@ -43,7 +43,7 @@ from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster.connection import login_of, page_tls
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.history.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
+from balsad.balsadm.history.opening.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 from balsad.base.go.sizes import humanize_bytes

@@ -21,8 +21,8 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import IdentityMissing, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.reporting import time_text
-from balsad.balsadm.history.sources import BackupSource, advising
+from balsad.balsadm.history.opening.reporting import time_text
+from balsad.balsadm.history.opening.sources import BackupSource, advising
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 

@@ -15,10 +15,15 @@ from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, NotASnapshot, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapshot
-from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, newest_snapshot
-from balsad.balsadm.history.v2_keys import read_v2
+from balsad.balsadm.history.opening.data_dir import data_dir_of
+from balsad.balsadm.history.opening.sources import is_file, snapshot_file, stored_snapshot
+from balsad.balsadm.history.opening.stored_snapshots import (
+    StoredSnapshot,
+    find_snapshot,
+    list_snapshots,
+    newest_snapshot,
+)
+from balsad.balsadm.history.opening.v2_keys import read_v2
 from balsad.balsadm.invocation.context import Context
 from balsad.base.go.sizes import humanize_bytes
 

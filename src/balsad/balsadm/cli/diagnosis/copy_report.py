@@ -8,8 +8,8 @@ from typing import Final
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses, note_replaced_data
-from balsad.balsadm.history.comparison import Comparison, Side
-from balsad.balsadm.history.key_groups import KeyTally, describe_keys, group_keys
+from balsad.balsadm.history.comparing.comparison import Comparison, Side
+from balsad.balsadm.history.comparing.key_groups import KeyTally, describe_keys, group_keys
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, Table

@@ -9,7 +9,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
 from balsad.balsadm.cluster.members import MemberStatus, free_db_bytes, probe_cluster
 from balsad.balsadm.cluster.probing import reach
-from balsad.balsadm.history.usage import (
+from balsad.balsadm.history.space.usage import (
     FileUsage,
     Usage,
     describe_growth,
@@ -119,7 +119,7 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
             context.session.call(reach(context.session.client, context.session.timeout_s))
             return context.session.call(measure_cluster(context.session.client, root, depth))
     from balsad.balsadm.history.file import reading
-    from balsad.balsadm.history.sources import names_source, snapshot_file
+    from balsad.balsadm.history.opening.sources import names_source, snapshot_file
 
     backup, when = (point, "") if names_source(context.sources, point) else ("backup:latest", point)
     with snapshot_file(context.sources, backup, when, needs_users=False) as path, reading(backup):

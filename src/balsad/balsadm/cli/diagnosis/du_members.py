@@ -16,8 +16,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.probing import why_unreachable
-from balsad.balsadm.history.usage import label
-from balsad.balsadm.history.v2_usage import V2Usage, measure_v2
+from balsad.balsadm.history.space.usage import label
+from balsad.balsadm.history.space.v2_usage import V2Usage, measure_v2
 from balsad.balsadm.hosts.model.usage import VOLUME_PARTS, Volume
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import UsageQuery, may_have_v2_keys

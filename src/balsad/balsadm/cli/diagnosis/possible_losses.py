@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
-from balsad.balsadm.history.key_groups import KeyTally
+from balsad.balsadm.history.comparing.key_groups import KeyTally
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Detail, NextStep, Report

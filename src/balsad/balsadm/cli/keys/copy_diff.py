@@ -19,11 +19,11 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history.changes import differences
-from balsad.balsadm.history.comparison import kubernetes_roots
+from balsad.balsadm.history.comparing.comparison import kubernetes_roots
 from balsad.balsadm.history.file import FileState
-from balsad.balsadm.history.lost_objects import describe_objects
-from balsad.balsadm.history.objects import ROOT
-from balsad.balsadm.history.points import FILE
+from balsad.balsadm.history.kubernetes.lost_objects import describe_objects
+from balsad.balsadm.history.kubernetes.objects import ROOT
+from balsad.balsadm.history.opening.points import FILE
 from balsad.balsadm.history.state import State
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.report import NextStep, Report

@@ -13,8 +13,8 @@ from balsad.balsadm.cli.keys.reading import facts_of, key_of, suggest_prefix
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.points import BACKUP, FILE, with_stored, with_stored_deletions
-from balsad.balsadm.history.reporting import time_text
+from balsad.balsadm.history.opening.points import BACKUP, FILE, with_stored, with_stored_deletions
+from balsad.balsadm.history.opening.reporting import time_text
 from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point

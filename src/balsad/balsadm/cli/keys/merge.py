@@ -19,12 +19,12 @@ from balsad.balsadm.cli.keys.writing import (
     source_of_restore,
 )
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history.comparison import Side
-from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.key_groups import describe_keys
-from balsad.balsadm.history.sources import OpenedSource
-from balsad.balsadm.history.v2_keys import read_v2
-from balsad.balsadm.history.verified_state import verified
+from balsad.balsadm.history.comparing.comparison import Side
+from balsad.balsadm.history.comparing.key_groups import describe_keys
+from balsad.balsadm.history.opening.data_dir import data_dir_of
+from balsad.balsadm.history.opening.sources import OpenedSource
+from balsad.balsadm.history.opening.v2_keys import read_v2
+from balsad.balsadm.history.writing.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.merge import Merge

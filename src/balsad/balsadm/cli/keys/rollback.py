@@ -10,10 +10,10 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import Source, rollback_report
 from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_at
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
+from balsad.balsadm.history.kubernetes.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.live import TXN_OPS, LiveState
-from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.state import State
-from balsad.balsadm.history.verified_state import verified
+from balsad.balsadm.history.writing.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.invocation.write_target import require_one_cluster

@@ -9,14 +9,14 @@ from typing import Final
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.cluster.paging import common_start
-from balsad.balsadm.history.key_groups import describe_keys, group_keys, name_keys
-from balsad.balsadm.history.key_writer import Outcome
-from balsad.balsadm.history.lost_objects import describe_objects
-from balsad.balsadm.history.merge import MergePlan
-from balsad.balsadm.history.object_layout import ObjectLayout
-from balsad.balsadm.history.object_plan import ObjectPlan
-from balsad.balsadm.history.objects import kind_name
+from balsad.balsadm.history.comparing.key_groups import describe_keys, group_keys, name_keys
+from balsad.balsadm.history.comparing.merge import MergePlan
+from balsad.balsadm.history.kubernetes.lost_objects import describe_objects
+from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
+from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan
+from balsad.balsadm.history.kubernetes.objects import kind_name
 from balsad.balsadm.history.state import is_prefix
+from balsad.balsadm.history.writing.key_writer import Outcome
 from balsad.balsadm.operations.old_keys import UndoRange
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report
 from balsad.balsadm.texts import Note

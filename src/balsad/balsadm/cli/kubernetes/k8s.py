@@ -11,8 +11,8 @@ from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, ObjectsNotP
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.cluster.paging import common_start
-from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
-from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
+from balsad.balsadm.history.kubernetes.kinds import DEFINITIONS, custom_kinds, is_own, nearest
+from balsad.balsadm.history.kubernetes.objects import Object, below, in_directory, likely_directory, objects
 from balsad.balsadm.history.state import State
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point

@@ -24,10 +24,8 @@ from balsad.balsadm.cli.kubernetes.k8s import (
     root_of,
 )
 from balsad.balsadm.cli.names import refuse_empty, shown
-from balsad.balsadm.history.copies import extend_copy, keep_copy
-from balsad.balsadm.history.kinds import KindSamples, custom_kinds, is_own
-from balsad.balsadm.history.live import CALL_S, LiveState
-from balsad.balsadm.history.objects import (
+from balsad.balsadm.history.kubernetes.kinds import KindSamples, custom_kinds, is_own
+from balsad.balsadm.history.kubernetes.objects import (
     Object,
     below,
     directory_of,
@@ -35,7 +33,9 @@ from balsad.balsadm.history.objects import (
     kind_name,
     likely_directory,
 )
+from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.state import State
+from balsad.balsadm.history.writing.copies import extend_copy, keep_copy
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import (

@@ -32,15 +32,15 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
 )
-from balsad.balsadm.history.copies import read_copy
-from balsad.balsadm.history.object_layout import ObjectLayout
-from balsad.balsadm.history.objects import (
+from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
+from balsad.balsadm.history.kubernetes.objects import (
     VERSIONS_SEARCHED,
     is_being_deleted,
 )
-from balsad.balsadm.history.points import with_stored
+from balsad.balsadm.history.opening.points import with_stored
 from balsad.balsadm.history.state import State
-from balsad.balsadm.history.verified_state import verified
+from balsad.balsadm.history.writing.copies import read_copy
+from balsad.balsadm.history.writing.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind

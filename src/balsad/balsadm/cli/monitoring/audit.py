@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.cli.names import limit_of, shown
-from balsad.balsadm.history import audit
-from balsad.balsadm.history.audit_rows import Keys, row_of
+from balsad.balsadm.history.audit_log import audit
+from balsad.balsadm.history.audit_log.audit_rows import Keys, row_of
 from balsad.balsadm.hosts.detection import find_local
 from balsad.balsadm.invocation.context import Context
 from balsad.base.go.errors import reason

@@ -19,9 +19,9 @@ from balsad.balsadm.cli.repair.restore_report import written_scripts
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.sources import OpenedSource
-from balsad.balsadm.history.v2_keys import V2State
-from balsad.balsadm.history.verifier import prepared_source
+from balsad.balsadm.history.opening.sources import OpenedSource
+from balsad.balsadm.history.opening.v2_keys import V2State
+from balsad.balsadm.history.opening.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
 from balsad.balsadm.hosts.model.host import MemberHost

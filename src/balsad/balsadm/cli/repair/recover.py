@@ -28,8 +28,8 @@ from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.leftovers import Leftover, journaled_stamps, of_journals, on_host
 from balsad.balsadm.operations.engine.runner import run_action
-from balsad.balsadm.operations.recover.clean import removal
-from balsad.balsadm.operations.recover.move_leader import LeaderGoal, MoveLeader, plan_leader_move
+from balsad.balsadm.operations.small_repairs.clean import removal
+from balsad.balsadm.operations.small_repairs.move_leader import LeaderGoal, MoveLeader, plan_leader_move
 from balsad.balsadm.survey.member_search.member_hosts import (
     list_members,
 )

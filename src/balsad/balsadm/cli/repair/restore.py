@@ -23,10 +23,10 @@ from balsad.balsadm.cli.repair.rebuild import (
     print_hosts,
 )
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file
-from balsad.balsadm.history.snapshot_file import SnapshotDamaged
-from balsad.balsadm.history.sources import OpenedSource, names_source
-from balsad.balsadm.history.verified_state import verified
-from balsad.balsadm.history.verifier import verify_source
+from balsad.balsadm.history.opening.snapshot_file import SnapshotDamaged
+from balsad.balsadm.history.opening.sources import OpenedSource, names_source
+from balsad.balsadm.history.opening.verifier import verify_source
+from balsad.balsadm.history.writing.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.repairs.rebuild import restore_cluster

@@ -73,7 +73,7 @@ def data_elsewhere(facts: Facts) -> Iterator[Finding]:
 
 def _missed_keys(copy: DataCopy) -> dict[str, object]:
     """Return the fields that describe the keys which only this copy has."""
-    from balsad.balsadm.history.key_groups import describe_keys
+    from balsad.balsadm.history.comparing.key_groups import describe_keys
 
     if copy.unknown is not None:  # the comparison has failed
         return {"state": "unknown"}

@@ -10,8 +10,8 @@ from typing import Final
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import balsadm, for_cluster
 from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
-from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
-from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
+from balsad.balsadm.history.wal_replay.log_entries import export_entries, operation_of, store_request, written_keys
+from balsad.balsadm.history.wal_replay.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.rebuild.steps.operation import SALVAGED

@@ -15,8 +15,8 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.doctor.repair_checks import refuse_different_keys, refuse_expired_certificates
-from balsad.balsadm.history.snapshot_file import SnapshotDamaged
-from balsad.balsadm.history.sources import OpenedSource
+from balsad.balsadm.history.opening.snapshot_file import SnapshotDamaged
+from balsad.balsadm.history.opening.sources import OpenedSource
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
 from balsad.balsadm.hosts.survey_cache import surveying_once

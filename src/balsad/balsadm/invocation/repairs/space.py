@@ -12,8 +12,8 @@ from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.doctor.repair_checks import report_removed_pods
-from balsad.balsadm.history.moments import revision_at
-from balsad.balsadm.history.objects import ROOT
+from balsad.balsadm.history.kubernetes.moments import revision_at
+from balsad.balsadm.history.kubernetes.objects import ROOT
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.invocation.space_advice import advise_on_compaction, advising_if_stopped, report_contents

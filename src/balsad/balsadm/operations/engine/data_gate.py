@@ -25,7 +25,7 @@ from balsad.balsadm.base.problem import PlanChanged, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.comparing.comparison import KeySet
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of

@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.history.comparison import Comparison, KeySet, compare
-from balsad.balsadm.history.key_sets import read_live_keys
+from balsad.balsadm.history.comparing.comparison import Comparison, KeySet, compare
+from balsad.balsadm.history.comparing.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.same_keys import compare_hashes

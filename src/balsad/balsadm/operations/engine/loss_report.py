@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.plain import to_plain
-from balsad.balsadm.history.lost_objects import LostObjects
+from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, KeyList, KeyLoss, Loss, LossKind, LostWrites

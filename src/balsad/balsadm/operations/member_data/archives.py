@@ -29,7 +29,7 @@ from typing import Final
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.verifier import trim
+from balsad.balsadm.history.opening.verifier import trim
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
 from balsad.balsadm.hosts.db_patch import PatchedDb, write_patch

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.contents import Share
+from balsad.balsadm.history.space.contents import Share
 from balsad.balsadm.hosts.defragmentation import available_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all

@@ -18,7 +18,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history.v2_keys import fetch_v2_files
+from balsad.balsadm.history.opening.v2_keys import fetch_v2_files
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError

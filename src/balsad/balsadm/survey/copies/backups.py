@@ -34,9 +34,9 @@ from balsad.balsadm.backup.restore_points.recency import counterpart
 from balsad.balsadm.backup.verification.restore import OtherHistoryError, build
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.key_sets import read_file_keys
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.comparing.key_sets import read_file_keys
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled

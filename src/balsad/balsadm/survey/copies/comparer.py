@@ -18,7 +18,7 @@ from dataclasses import replace
 from balsad.balsadm.backup.members.continuity import lacks_v2_writes
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.history.comparison import Comparison, KeySet, compare, with_v2
+from balsad.balsadm.history.comparing.comparison import Comparison, KeySet, compare, with_v2
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, read_backup_v2_keys, screen_timeline
 from balsad.balsadm.survey.copies.current import Current

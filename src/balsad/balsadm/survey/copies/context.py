@@ -11,8 +11,8 @@ from typing import TypeVar
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation

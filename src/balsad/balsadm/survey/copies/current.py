@@ -16,8 +16,8 @@ from functools import cached_property
 
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.v2_keys import read_v2_on_host
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.opening.v2_keys import read_v2_on_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading

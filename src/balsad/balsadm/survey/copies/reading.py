@@ -17,10 +17,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from balsad.balsadm.base.problem import DoesNotRestore, Problem
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.data_dir import data_dir_of, db_of_data_dir
-from balsad.balsadm.history.snapshot_file import opened_snapshot
-from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.opening.data_dir import data_dir_of, db_of_data_dir
+from balsad.balsadm.history.opening.snapshot_file import opened_snapshot
+from balsad.balsadm.history.opening.v2_keys import V2State, read_v2, read_v2_on_host
 from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import StoredFile, fetched

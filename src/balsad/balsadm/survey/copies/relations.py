@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from balsad.balsadm.history.comparison import Comparison
+from balsad.balsadm.history.comparing.comparison import Comparison
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.survey.copies.screen import Screening, contradicts, predates
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys

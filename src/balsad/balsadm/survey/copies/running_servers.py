@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.key_sets import read_live_keys
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.comparing.key_sets import read_live_keys
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.data_position import DataPosition

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
-from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
+from balsad.balsadm.history.wal_replay.log_entries import operation_of, store_request, written_keys
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
 from balsad.balsadm.survey.member_files.member_list import hex_ids, promoted
 from balsad.base.wire import WireError

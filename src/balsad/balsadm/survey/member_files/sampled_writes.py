@@ -26,7 +26,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.key_sets import is_only_raised
+from balsad.balsadm.history.comparing.key_sets import is_only_raised
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, combine

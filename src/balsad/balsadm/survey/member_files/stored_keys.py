@@ -20,9 +20,9 @@ from typing import Any, Final, NamedTuple, TypeVar, cast
 
 from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.key_sets import read_file_keys
-from balsad.balsadm.history.salvage import WHOLE_LOG, BaseKind, Salvaged, salvage
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.comparing.key_sets import read_file_keys
+from balsad.balsadm.history.wal_replay.salvage import WHOLE_LOG, BaseKind, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetched

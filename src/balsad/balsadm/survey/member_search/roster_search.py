@@ -25,7 +25,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.history.wal_replay.salvage import salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import PermissionMissing

@@ -20,7 +20,7 @@ from balsad.balsadm.survey.judgement import Judgement, own_keys
 
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
-    from balsad.balsadm.history.comparison import Comparison
+    from balsad.balsadm.history.comparing.comparison import Comparison
     from balsad.balsadm.hosts.data_origin import DataOrigin
     from balsad.balsadm.survey.member_files.data_position import DataPosition
 

@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
-from balsad.balsadm.history.lost_objects import find_lost_objects
+from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.survey.readings.cluster import Facts

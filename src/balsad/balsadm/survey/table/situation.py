@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
-from balsad.balsadm.history.lost_objects import LostObjects
+from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.table.actions import Operate, RecoveryAction
 

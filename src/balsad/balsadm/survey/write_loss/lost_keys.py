@@ -20,8 +20,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.history.comparison import Comparison
-from balsad.balsadm.history.lost_objects import find_lost_objects
+from balsad.balsadm.history.comparing.comparison import Comparison
+from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match

@@ -12,8 +12,8 @@ from enum import StrEnum
 from typing import Any, Final
 
 from balsad.balsadm.base.plain import STORED_AS
-from balsad.balsadm.history.key_groups import KeyTally, describe_keys
-from balsad.balsadm.history.lost_objects import LostObjects
+from balsad.balsadm.history.comparing.key_groups import KeyTally, describe_keys
+from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
 

@@ -28,8 +28,8 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.opening.data_dir import data_dir_of
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.placement import fingerprint

@@ -25,9 +25,9 @@ from typing import Final
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import DoesNotRestore, Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.v2_keys import V2State, read_v2
-from balsad.balsadm.history.verifier import verify_source
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.opening.v2_keys import V2State, read_v2
+from balsad.balsadm.history.opening.verifier import verify_source
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.base.state_dir import is_scratch_file
-from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.v2_keys import V2State
-from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.history.opening.data_dir import data_dir_of
+from balsad.balsadm.history.opening.v2_keys import V2State
+from balsad.balsadm.history.opening.verifier import compact_source, require_quota, verify_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all

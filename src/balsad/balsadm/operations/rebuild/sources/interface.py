@@ -24,9 +24,9 @@ from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.key_sets import read_file_keys
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.comparing.key_sets import read_file_keys
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_origin import RECORD_NAME, read_marks
 from balsad.balsadm.hosts.db_patch import PatchedDb

@@ -29,12 +29,12 @@ from balsad.balsadm.base.journal import Journal, OutdatedError
 from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.changes import PART_KEYS
-from balsad.balsadm.history.key_groups import name_keys
-from balsad.balsadm.history.lease_check import LiveLeases
-from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, Holder, age_since, holder_of, judge_lease
+from balsad.balsadm.history.comparing.key_groups import name_keys
+from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
+from balsad.balsadm.history.kubernetes.objects import ROOT
 from balsad.balsadm.history.live import CALL_S, LiveState
-from balsad.balsadm.history.object_layout import ObjectLayout
-from balsad.balsadm.history.objects import ROOT
+from balsad.balsadm.history.writing.lease_check import LiveLeases
+from balsad.balsadm.history.writing.lease_rule import UNDATED_AGE_S, Holder, age_since, holder_of, judge_lease
 from balsad.client import Client
 from balsad.errors import RequestError
 

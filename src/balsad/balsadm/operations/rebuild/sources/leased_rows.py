@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
 
-from balsad.balsadm.history import patroni
-from balsad.balsadm.history.lease_rule import Holder
+from balsad.balsadm.history.writing import patroni
+from balsad.balsadm.history.writing.lease_rule import Holder
 from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.db_store import FileBuckets

@@ -1,4 +1,4 @@
-"""Applies the rules for keys with leases (history/lease_rule.py) and for Patroni (history/patroni.py) to the db file
+"""Applies the rules for keys with leases (history/writing/lease_rule.py) and for Patroni (history/writing/patroni.py) to the db file
 of a restored cluster.
 
 A key that is left out is removed from the file. So is its lease, with any other keys, if the key has another holder now
@@ -16,13 +16,13 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.history import patroni
-from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
+from balsad.balsadm.history.comparing.key_groups import name_keys
 from balsad.balsadm.history.file import reading
-from balsad.balsadm.history.key_groups import name_keys
-from balsad.balsadm.history.lease_rule import Holder, LeaseVerdict, age_since, is_lock_of, judge_lease
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.history.state import shown_key
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.writing import patroni
+from balsad.balsadm.history.writing.bulk_deletions import deleted_in_bulk
+from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict, age_since, is_lock_of, judge_lease
 from balsad.balsadm.operations.rebuild.sources.kept_holders import (
     KeptHolders,
     KeptKey,

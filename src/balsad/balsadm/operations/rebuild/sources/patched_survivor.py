@@ -28,10 +28,10 @@ from typing import Final, NamedTuple
 
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.intact_data import NotIntactError, applied_log
-from balsad.balsadm.history.logged_puts import LoggedPuts
-from balsad.balsadm.history.v2_keys import V2State, fetch_v2_files
+from balsad.balsadm.history.comparing.comparison import KeySet
+from balsad.balsadm.history.opening.v2_keys import V2State, fetch_v2_files
+from balsad.balsadm.history.wal_replay.intact_data import NotIntactError, applied_log
+from balsad.balsadm.history.wal_replay.logged_puts import LoggedPuts
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.db_patch import DD_BYTES, PatchedDb, readable_db, stage_patched
 from balsad.balsadm.hosts.detection import supervisor_of

@@ -11,10 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
 
-from balsad.balsadm.history import patroni
 from balsad.balsadm.history.changes import PART_KEYS
-from balsad.balsadm.history.key_writer import CONCURRENT_WRITES, finish_all
 from balsad.balsadm.history.live import CALL_S, LiveState
+from balsad.balsadm.history.writing import patroni
+from balsad.balsadm.history.writing.key_writer import CONCURRENT_WRITES, finish_all
 from balsad.balsadm.operations.rebuild.sources.kept_holders import may_be_lock
 from balsad.client import Client
 from balsad.client.messages import KeyValue

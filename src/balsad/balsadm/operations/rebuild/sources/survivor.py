@@ -12,7 +12,7 @@ import os
 from abc import abstractmethod
 from collections.abc import Sequence
 
-from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.interface import Source

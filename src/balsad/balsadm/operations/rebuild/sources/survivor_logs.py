@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.history.salvage import salvage_all
+from balsad.balsadm.history.wal_replay.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.survey.member_files.data_position import DataPosition

@@ -22,7 +22,7 @@ from typing import Final
 
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
+from balsad.balsadm.history.opening.v2_keys import V2State, read_v2, read_v2_on_host
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import next_release
 from balsad.balsadm.hosts.model.host import MemberHost

@@ -1,0 +1,1 @@
+"""Searches the audit logs of members."""

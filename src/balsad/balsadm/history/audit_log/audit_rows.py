@@ -1,0 +1,97 @@
+"""A line about an entry of an audit log: time, user, call and keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+
+from balsad.balsadm.history.audit_log.audit import Entry, bytes_of, changed
+
+SHOWN_MAX: Final = 3
+_NAMES: Final = (
+    "name",
+    "user",
+    "role",
+    "id",
+    "target",
+    "member",
+    "peer_urls",
+    "revision",
+    "action",
+    "alarm",
+    "version",
+    "reason",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Keys:
+    """A key, or those from it up to `end`."""
+
+    key: bytes
+    end: bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """All fields are raw client input: the caller must escape what cannot be displayed."""
+
+    time: str
+    who: str = ""
+    call: str = ""
+    what: tuple[Keys | str, ...] = ()
+    """The keys, or else the request."""
+    more: int = 0
+    """The number of further items."""
+    revision: str = ""
+    result: str = ""
+    lost: int = 0
+    """If set, the row only reports that this many entries are missing."""
+
+
+def row_of(entry: Entry, texts: Callable[[str], str]) -> Row:
+    time = _local(str(entry["time"]))
+    if "lost" in entry:
+        return Row(time, lost=int(entry["lost"]))
+    things = _things(entry)
+    after = entry.get("after")
+    return Row(
+        time,
+        who=texts("audit.expired") if entry.get("reason") == "expired" else _who(entry),
+        call=str(entry.get("call", "")),
+        what=tuple(things[:SHOWN_MAX]),
+        more=max(0, len(things) - SHOWN_MAX),
+        revision=str(after) if after is not None and after != entry.get("before") else "",
+        result=str(entry.get("result", "")),
+    )
+
+
+def _local(text: str) -> str:
+    try:
+        return datetime.fromisoformat(text).astimezone().strftime("%Y-%m-%d %H:%M:%S")
+    except ValueError:
+        return text
+
+
+def _who(entry: Entry) -> str:
+    """ann@10.0.0.7"""
+    name = str(entry.get("user") or entry.get("certificate") or "")
+    address = str(entry.get("address", "")).rpartition(":")[0]
+    return f"{name}@{address}" if name and address else name or address
+
+
+def _things(entry: Entry) -> list[Keys | str]:
+    found: list[Keys | str] = [_keys(one) for one in changed(entry) if "key" in one]
+    found += [Keys(bytes_of(key)) for key in entry.get("keys", ())]
+    if not found:
+        asked: dict[str, Any] = entry.get("request", {})
+        found += [f"{name}={asked[name]}" for name in _NAMES if name in asked]
+        if "key" in asked:
+            found.append(_keys(asked))
+    return found
+
+
+def _keys(one: Entry) -> Keys:
+    return Keys(bytes_of(one["key"]), bytes_of(one["range_end"]) if "range_end" in one else None)

@@ -1,0 +1,419 @@
+"""The comparison of two copies of the data by all their keys. It is pure; key_sets.py reads its input.
+
+A compaction keeps each key's `create_revision`, `mod_revision`, `version` and value, so those always suffice. The
+versions that a file has not compacted (`Past`) are further evidence of what was shared, and of what was not.
+
+Has one side continued the other? Let `a` be the revision of the earlier side. A key of the later side that breaks its
+row is a *witness* of two histories:
+
+    the later side's key                       the earlier side must have
+    was last written at or before `a`          the identical entry
+    was created by `a`, and written later      the same creation, and at most one version less for each revision since
+    was created after `a`                      anything
+
+What has each side done? `common` is the last revision that both are seen to share. A side has *written* a key whose
+`mod_revision` is above it. A key with the same value on both sides is no difference.
+
+    on one side                 on the other     so it is
+    written                     not written      the first side's own key
+    created after `common`      absent           the first side's own key
+    written                     written          a conflict; heartbeats are usually here
+    written, created earlier    absent           a conflict
+    not written                 absent           deleted by the other side
+
+The histories may have parted later than `common`. A key that was created in between, and that the other side has
+deleted, then counts as an own key. So without a witness, the earlier side's own keys were lost or were deleted later.
+"""
+
+from __future__ import annotations
+
+import struct
+from array import array
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from typing import Final, NamedTuple, TypeVar
+
+from balsad.balsadm.history.comparing.merge_marker import marked_revision
+
+T = TypeVar("T")
+_ENTRY: Final = struct.Struct("<qqq?6s")
+"""31 bytes, which fill the 64 that Python allocates for them."""
+_SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
+
+
+class Entry(NamedTuple):
+    """The newest version of a key, without its value."""
+
+    create_revision: int
+    mod_revision: int
+    version: int
+    is_leased: bool
+    value_digest: bytes
+
+
+def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int, value: bytes) -> bytes:
+    """The form in which a `KeySet` holds an `Entry`. The tuple would take four times the memory.
+
+    It is valid only in this process: `hash` is SipHash with a random key, and ten times as fast as SHA-256.
+    """
+    return _ENTRY.pack(
+        create_revision, mod_revision, version, bool(lease), hash(value).to_bytes(8, "little", signed=True)
+    )
+
+
+def _unpack(packed: bytes) -> Entry:
+    return Entry(*_ENTRY.unpack(packed))
+
+
+def kubernetes_roots(keys: Iterable[bytes]) -> tuple[str, ...]:
+    """The --etcd-prefix of each Kubernetes API server. Each creates the namespace kube-system below its own."""
+    roots = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys if key.endswith(_SYSTEM_NAMESPACE))
+    return tuple(sorted(root.decode(errors="replace") for root in roots))
+
+
+class Past:
+    """All writes that a db file has not compacted, in 16 bytes each. It is valid only within one process."""
+
+    def __init__(self, compacted: int) -> None:
+        self.compacted = compacted
+        self._revisions = array("q")
+        self._hashes = array("q")
+
+    def add(self, revision: int, key: bytes, packed: bytes | None) -> None:
+        """`packed` is None for a deletion."""
+        self._revisions.append(revision)
+        self._hashes.append(hash((key, packed)))
+
+    def find(self, entries: Mapping[bytes, bytes]) -> set[bytes]:
+        """The keys of those entries that the file has had."""
+        keys = {hash(item): item[0] for item in entries.items()}
+        return {keys[found] for found in self._hashes if found in keys}
+
+    def first_unshared(self, entries: Mapping[bytes, bytes]) -> int | None:
+        """The first revision of these entries at which the file has written something else."""
+        revisions = {_unpack(entries[key]).mod_revision for key in entries.keys() - self.find(entries)}
+        # A revision without any row proves nothing: the file may be damaged.
+        return min((at for at in revisions.intersection(self._revisions) if at > self.compacted), default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class KeySet:
+    """All keys of a cluster or a copy at one revision."""
+
+    revision: int
+    entries: Mapping[bytes, bytes] = field(repr=False)
+    """By key, from `pack_entry`."""
+    users: frozenset[str] | None = None
+    """None if they could not be read, as for `roles` and `leases`."""
+    roles: frozenset[str] | None = None
+    leases: frozenset[int] | None = None
+    past: Past | None = field(default=None, compare=False, repr=False)
+
+    def digest(self) -> int:
+        """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
+        return hash((self.revision, sum(hash(key + entry) for key, entry in self.entries.items())))
+
+    def entry(self, key: bytes) -> Entry | None:
+        packed = self.entries.get(key)
+        return None if packed is None else _unpack(packed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Side:
+    """What only one side has, and is lost with it. All keys are sorted."""
+
+    revision: int
+    key_count: int
+    own: Sequence[bytes] = ()
+    """The keys that only this side has created or changed."""
+    leased: Sequence[bytes] = ()
+    """Those of `own` that have a lease."""
+    rewritten: Sequence[bytes] = ()
+    """The own keys and conflicts that both sides have, with different values."""
+    further: Sequence[bytes] = ()
+    """The conflicts without a lease in which this side's version can follow from the other's."""
+    deleted: Sequence[bytes] = ()
+    """The keys that this side has deleted, and the other has unchanged."""
+    may_be_earlier_state: bool = False
+    """Whether the other side may be a later state of this one: it is not behind, and has no witness."""
+    users: frozenset[str] | None = None
+    """Those that the other side lacks; None if either side's are unknown. The same holds for `roles` and `leases`."""
+    roles: frozenset[str] | None = None
+    leases: frozenset[int] | None = None
+    own_v2: Sequence[bytes] = ()
+    """Its own keys of the v2 API, without those that have a TTL. Only `with_v2` compares them."""
+    kubernetes_roots: tuple[str, ...] = ()
+    """Empty unless it is Kubernetes' data."""
+
+    @property
+    def own_count(self) -> int:
+        """The number of its own keys in both APIs."""
+        return len(self.own) + len(self.own_v2)
+
+    @property
+    def is_contained(self) -> bool:
+        """Whether nothing shows a write to a key that the other side has not had."""
+        return self.may_be_earlier_state and not self.own_count
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Comparison:
+    ours: Side
+    theirs: Side
+    common: int | None
+    """The histories parted at or after this revision. None if no key shows a common history."""
+    shared_at_most: int | None = None
+    """No later revision is shared. Between it and `common`, a conflict may be the change of one side only."""
+    conflicts: Sequence[bytes] = ()
+    shares_v2_keys: bool = False
+    leased: frozenset[bytes] = frozenset()
+    """The own keys, deleted keys and conflicts that have a lease wherever they exist."""
+
+    @property
+    def is_related(self) -> bool:
+        """Whether a key of either API shows a common history."""
+        return self.common is not None or self.shares_v2_keys
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether a witness proves that there are two histories."""
+        return not (self.ours.may_be_earlier_state or self.theirs.may_be_earlier_state)
+
+
+def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Comparison:
+    """Compare all keys. `ours` is the cluster, or the data that is kept.
+
+    `unshared` has revisions at which the two are already known to differ.
+    """
+    once_identical, refuted = _search_pasts(ours, theirs)
+    bounds = [revision - 1 for revision in (*unshared, *refuted)]
+    limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
+    common = _common_revision(ours, theirs, limit, once_identical)
+    if common is not None and _precedes_kubernetes(common, ours, theirs):
+        common = None
+    conflicts: set[bytes] = set()
+    our_side = _describe_side(ours, theirs, common or 0, conflicts)
+    their_side = _describe_side(theirs, ours, common or 0, conflicts)
+    leased = {*our_side.leased, *their_side.leased}
+    for key in (*conflicts, *our_side.deleted, *their_side.deleted):
+        if all(entry is None or entry.is_leased for entry in (ours.entry(key), theirs.entry(key))):
+            leased.add(key)
+    return Comparison(
+        ours=our_side,
+        theirs=their_side,
+        common=common,
+        shared_at_most=limit,
+        conflicts=sorted(conflicts),
+        leased=frozenset(leased),
+    )
+
+
+def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:
+    """Add the keys of the v2 API to a comparison. They have an index of their own, to which the same rules apply."""
+    v2 = compare(ours, theirs)
+    # An upgrade to 3.6 resets the index of an empty tree, so such a tree proves nothing.
+    can_prove_fork = bool(ours.entries and theirs.entries)
+
+    def extend(side: Side, v2_side: Side) -> Side:
+        has_witness = can_prove_fork and not v2_side.may_be_earlier_state
+        permanent = sorted(set(v2_side.own).difference(v2_side.leased))
+        return replace(
+            side,
+            key_count=side.key_count + v2_side.key_count,
+            own_v2=permanent,
+            may_be_earlier_state=side.may_be_earlier_state and not has_witness,
+        )
+
+    return replace(
+        comparison,
+        ours=extend(comparison.ours, v2.ours),
+        theirs=extend(comparison.theirs, v2.theirs),
+        shares_v2_keys=v2.common is not None,
+    )
+
+
+def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entry | None]]:
+    """Each key of `side` whose entry the other side does not have, with both entries."""
+    for key, packed in side.entries.items():
+        if packed != other.entries.get(key):
+            yield key, _unpack(packed), other.entry(key)
+
+
+# ---- whether one side has continued the other
+
+
+def _continues(later: KeySet, earlier: KeySet) -> bool:
+    if later.revision == earlier.revision:
+        return later.entries == earlier.entries
+    if later.revision < earlier.revision:
+        return False
+    return all(_can_follow(new, old, earlier.revision) for _, new, old in _differing(later, earlier))
+
+
+def _can_follow(new: Entry, old: Entry | None, revision: int) -> bool:
+    """Whether writes after `revision` can turn `old` into the different entry `new`."""
+    if new.create_revision > revision:
+        return True
+    if old is None or old.create_revision != new.create_revision:
+        return False
+    return 0 < new.version - old.version <= new.mod_revision - revision
+
+
+# ---- where the histories parted
+
+
+def _search_pasts(ours: KeySet, theirs: KeySet) -> tuple[list[int], list[int]]:
+    """The revisions of the differing entries that the other side once had, and of the first that it never had."""
+    once_identical, refuted = [], []
+    for side, other in ((ours, theirs), (theirs, ours)):
+        if other.past is None:
+            continue
+        entries = {key: packed for key, packed in side.entries.items() if packed != other.entries.get(key)}
+        for entry in (_unpack(entries[key]) for key in other.past.find(entries)):
+            # The first heartbeats after an empty start are alike in any two clusters.
+            follows_other_keys = entry.mod_revision > entry.version + 1
+            if follows_other_keys:
+                once_identical.append(entry.mod_revision)
+        if (revision := other.past.first_unshared(entries)) is not None:
+            refuted.append(revision)
+    return once_identical, refuted
+
+
+def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: Iterable[int]) -> int | None:
+    """The revision of the last identical entry that is not a coincidence.
+
+    Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
+    like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
+    """
+    disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
+    undisputed = min(limit, min(disagreeing, default=limit))
+    common, agreeing = None, set()
+    identical = (
+        _unpack(packed).mod_revision for key, packed in ours.entries.items() if packed == theirs.entries.get(key)
+    )
+    for revision in chain(identical, once_identical):
+        if revision >= undisputed:
+            agreeing.add(revision)
+        elif common is None or revision > common:
+            common = revision
+
+    balance = best_balance = 0
+    for revision in sorted(agreeing | disagreeing):
+        if revision > limit:
+            break
+        balance += 1 if revision in agreeing else -1
+        if balance > best_balance:
+            common, best_balance = revision, balance
+    return _last_shared_creation(ours, theirs, undisputed) if common is None else common
+
+
+def _precedes_kubernetes(revision: int, ours: KeySet, theirs: KeySet) -> bool:
+    """Whether each side has created its own kube-system after a revision, which makes them two installations.
+
+    The first writes of an API server, such as its empty range of node ports, can be identical in any two.
+    """
+    namespaces = [key for key in ours.entries if key.endswith(_SYSTEM_NAMESPACE) and key in theirs.entries]
+    creations = [_unpack(side.entries[key]).create_revision for side in (ours, theirs) for key in namespaces]
+    return bool(creations) and revision < min(creations)
+
+
+def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int) -> int | None:
+    """The common revision of two sides without an identical entry, of which one has written its values again.
+
+    Restored members do that if one that was not restored becomes their leader, and sends them its whole log. A single
+    key can agree by chance, such as the first heartbeat after an empty start, so most keys of both sides must.
+    """
+    creations = []
+    for _, entry, other in _differing(ours, theirs):
+        if other is None or entry.create_revision > limit:
+            continue
+        if (entry.create_revision, entry.value_digest) == (other.create_revision, other.value_digest):
+            creations.append(entry.create_revision)
+    if 2 * len(creations) <= max(len(ours.entries), len(theirs.entries)):
+        return None
+    return max(creations)
+
+
+def _unfinished_merges(ours: KeySet, theirs: KeySet) -> Iterator[int]:
+    """Yield the revisions at which our side has begun a merge that the other side has not seen."""
+    for lease_id in _only_in(ours.leases, theirs.leases) or ():
+        if (revision := marked_revision(lease_id, ours.revision)) is not None:
+            yield revision
+
+
+def _last_possibly_shared(ours: KeySet, theirs: KeySet) -> int:
+    """The upper bound for the shared history that the keys with two different entries prove."""
+    limit = min(ours.revision, theirs.revision)
+    for _, our_entry, their_entry in _differing(ours, theirs):
+        if their_entry is None:
+            continue
+        old, new = sorted((our_entry, their_entry), key=lambda entry: entry.mod_revision)
+        # Had the other side shared a write, it would have that entry or one that follows from it.
+        unshared = new.mod_revision if _can_follow(new, old, old.mod_revision) else old.mod_revision
+        if old.create_revision != new.create_revision:
+            unshared = min(unshared, max(old.create_revision, new.create_revision))
+        limit = min(limit, unshared - 1)
+    return limit
+
+
+def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
+    """The revisions at which `side` has created a key, and the other side has not created the same one."""
+    revisions = set()
+    for _, entry, other_entry in _differing(side, other):
+        if other_entry is None or other_entry.create_revision != entry.create_revision:
+            revisions.add(entry.create_revision)
+    return revisions
+
+
+# ---- what each side has done since
+
+
+def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[bytes]) -> Side:
+    """Classify the keys of one side. Those that both sides have changed are added to `conflicts`."""
+    own, rewritten, further = [], [], []
+    for key, entry, other_entry in _differing(side, other):
+        if other_entry is None:
+            is_own = not _has_deleted(other, entry, common)
+        elif (entry.value_digest, entry.is_leased) == (other_entry.value_digest, other_entry.is_leased):
+            continue
+        else:
+            is_own = other_entry.mod_revision <= common
+            if entry.mod_revision > common:
+                rewritten.append(key)
+        if is_own:
+            own.append(key)
+        elif entry.mod_revision > common:
+            conflicts.add(key)
+            if other_entry is not None and _can_follow(entry, other_entry, other_entry.mod_revision):
+                further.append(key)
+
+    deleted = []
+    for key, other_entry, own_entry in _differing(other, side):
+        if own_entry is None and other_entry.mod_revision <= common and _has_deleted(side, other_entry, common):
+            deleted.append(key)
+
+    own.sort()
+    return Side(
+        revision=side.revision,
+        key_count=len(side.entries),
+        own=own,
+        leased=[key for key in own if _unpack(side.entries[key]).is_leased],
+        rewritten=sorted(rewritten),
+        further=sorted(key for key in further if not _unpack(side.entries[key]).is_leased),
+        deleted=sorted(deleted),
+        may_be_earlier_state=_continues(other, side),
+        users=_only_in(side.users, other.users),
+        roles=_only_in(side.roles, other.roles),
+        leases=_only_in(side.leases, other.leases),
+        kubernetes_roots=kubernetes_roots(side.entries),
+    )
+
+
+def _has_deleted(side: KeySet, absent: Entry, common: int) -> bool:
+    """Whether a side once had a key that it lacks. A deletion takes a revision; without one, the data is damaged."""
+    return absent.create_revision <= common < side.revision
+
+
+def _only_in(first: frozenset[T] | None, second: frozenset[T] | None) -> frozenset[T] | None:
+    return None if first is None or second is None else first - second

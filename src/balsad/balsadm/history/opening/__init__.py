@@ -1,0 +1,1 @@
+"""Turns the name of a backup, a file, a data directory or a time into a checked db file or a `State`."""

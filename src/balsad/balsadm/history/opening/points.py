@@ -1,0 +1,403 @@
+"""The values of `--at`, `--from` and `--to`.
+
+48211907              a revision of the running cluster
+2h, 7d, 90s           a duration before now
+2026-12-18T15:00      a local time; with a trailing Z, UTC
+backup:latest         everything that the backup target has; backup:NAME is one full backup
+file:PATH             a db file, a snapshot, or a stopped member's data dir
+backup:NAME@48211907  a revision of that backup's timeline; also file:PATH@REVISION
+
+The command line adds a missing prefix (`commands/flags.py`). The web UI does not, because it must see which are files.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final, TypeVar
+
+from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE
+from balsad.balsadm.backup.catalog.segment_store import SegmentGoneError
+from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, load_targets, newest_target
+from balsad.balsadm.backup.restore_points.outcomes import (
+    ExactPoint,
+    Request,
+)
+from balsad.balsadm.backup.restore_points.recency import is_abandoned
+from balsad.balsadm.base.problem import (
+    REFUSED,
+    USAGE,
+    Compacted,
+    DoesNotRestore,
+    NoChain,
+    NoResponse,
+    NotPermitted,
+    Problem,
+    TimeBeforeBackups,
+    Unreachable,
+    UserWanted,
+)
+from balsad.balsadm.base.times import parse_past_time
+from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.kubernetes.kinds import DEFINITIONS
+from balsad.balsadm.history.kubernetes.moments import is_unchanged, revisions_at
+from balsad.balsadm.history.live import LiveState, first_revision
+from balsad.balsadm.history.opening.data_dir import (
+    db_of_data_dir,
+    is_running,
+    log_ahead,
+    member_around,
+    member_dir,
+    readable_part,
+    refuse_running,
+)
+from balsad.balsadm.history.opening.reporting import record_delivery, record_request, report_choice, time_text
+from balsad.balsadm.history.opening.snapshot_file import check_hash
+from balsad.balsadm.history.opening.sources import (
+    BackupSource,
+    Sources,
+    advising,
+    from_backups,
+    names_source,
+    request_for,
+    snapshot_file,
+    time_of_path,
+)
+from balsad.balsadm.history.opening.target_choice import report_target
+from balsad.balsadm.history.segments import History, StoredChanges
+from balsad.balsadm.history.state import Deletion, State, Version, merge_deletions
+
+T = TypeVar("T")
+BACKUP: Final = "backup:"
+FILE: Final = "file:"
+LOOK_BACK_S: Final = 15.0
+"""The time limit of a search for old versions of a key."""
+_RELISTINGS_MAX: Final = 3
+
+
+@contextmanager
+def open_state(sources: Sources, when: str, about: bytes) -> Iterator[State]:
+    """The selected state; `about` is a key that will be read. Raises Problem."""
+    with ExitStack() as files:
+        if when.startswith(BACKUP) and "://" in when:  # a snapshot of another tool
+            when = FILE + files.enter_context(snapshot_file(sources, when))
+        yield state_in(files, sources, when, about)
+
+
+def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> State:
+    """Like `open_state`; the files that the state is read from exist until `files` is closed."""
+    if when.startswith(FILE):
+        return _file(files, sources, when)
+    if not when or when == "now":
+        return sources.session.call(LiveState.at(sources.session.client, about))
+    with advising(sources, when):
+        if names_source(sources, when):
+            name, revision = _split(when.removeprefix(BACKUP))
+            return _backup_state(files, sources, name, revision)
+        if when.isdecimal():
+            return _at_revision(files, sources, int(when), about)
+        return _at_time(files, sources, when, about)
+
+
+def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes) -> State:
+    """From the running cluster; a compacted revision comes from the backup target. Raises Problem."""
+    if sources.backups.timeline:
+        return _backup_state(files, sources, LATEST, revision)
+    try:
+        return sources.session.call(LiveState.at(sources.session.client, about, revision))
+    except Compacted:
+        if targets := _continued_targets(sources, needs_segments=False):
+            with suppress(NoChain):
+                return from_backups(sources, targets, Request(revision=revision), partial(_stored_state, files))
+        raise
+
+
+def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> State:
+    """The revision comes from the target or from Kubernetes' leases; the keys from the cluster if it has them."""
+    at = parse_past_time(when, datetime.now(UTC))
+    request = Request(time_ms=int(at.timestamp() * 1000), timeline=sources.backups.timeline, needs_users=False)
+    record_request(sources.output, request)
+    session, readable_key = sources.session, b""
+    if not request.timeline:
+        with suppress(NotPermitted, UserWanted, Unreachable, NoResponse):
+            session.call(session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s))
+            readable_key = about or b"\0"
+    is_resolved = False
+
+    def live_state(revision: int, time_s: float) -> State:
+        state = session.call(LiveState.at(session.client, about, revision))
+        state.time_s = time_s
+        return state
+
+    def read(source: BackupSource, own: Request) -> State:
+        nonlocal is_resolved
+        source.readable_key = readable_key
+        point, is_resolved = _resolve_time(source, own, at), True
+        sources.output.add_note("past.moment", time=_local(at), revision=point.revision)
+        if readable_key and point.stored is source.history.current and source.is_continued():
+            with suppress(Compacted):
+                record_delivery(sources.output, source.history, point)
+                return live_state(point.revision, source.last_current_s(point, own))  # This needs no download.
+        return _stored_state(files, source, own)
+
+    try:
+        return from_backups(sources, load_targets(sources.backups, scope=RESTORABLE), request, read)
+    except Problem:
+        revision = _by_leases(sources, when, at, about) if readable_key and not is_resolved else 0
+        if not revision:
+            raise
+        sources.output.add_note("past.moment", time=_local(at), revision=revision)
+        sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
+        return live_state(revision, at.timestamp())
+
+
+def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
+    backups = source.history.backups
+    if not backups and not source.history.unassigned_manifests:
+        raise Problem("no-moment-ever", code=USAGE, time=_local(at))
+    try:
+        return source.resolve(request)
+    except TimeBeforeBackups as problem:
+        if request.timeline:
+            raise
+        raise Problem("no-moment", code=USAGE, time=_local(at), oldest=_local(backups[-1].manifest.taken)) from problem
+
+
+def _by_leases(sources: Sources, when: str, at: datetime, about: bytes) -> int:
+    """The revision of a time by Kubernetes' leases; 0 where there are none, or none that the user may read.
+
+    Raises Problem if keys below `about` changed between the two renewals around the time.
+    """
+    session, root = sources.session, sources.kubernetes_root
+    try:
+        first, last = session.call(revisions_at(session.client, at, root))
+    except NotPermitted as problem:
+        if about.startswith(f"{root}/".encode()):
+            sources.output.add_note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
+        return 0
+    # A custom resource is found through its definition, and may then be anywhere.
+    prefix = f"{root}/".encode() if about.startswith(f"{root}/{DEFINITIONS}".encode()) else about
+    if first == last or session.call(is_unchanged(session.client, prefix, first, last)):
+        return first
+    command = sources.command_for(first, when, "")
+    raise Problem("time-between-leases", code=REFUSED, revision=first, unsure=last, command=command)
+
+
+def _local(at: datetime) -> str:
+    return at.astimezone().isoformat(sep=" ", timespec="seconds")
+
+
+def _split(text: str) -> tuple[str, int]:
+    """PATH@REVISION; a path may have an @ of its own."""
+    name, at, revision = text.rpartition("@")
+    return (name, int(revision)) if at and revision.isdecimal() and not os.path.exists(text) else (text, 0)
+
+
+def _file(files: ExitStack, sources: Sources, when: str) -> State:
+    """A db file or a data dir. For a killed member it includes the changes that only its WAL has."""
+    path, revision = _split(when.removeprefix(FILE))
+    if not path:
+        raise Problem("when", code=USAGE, text=when)
+    defect, given_path, is_db_named = None, path, False
+    if not os.path.isdir(path):
+        check_hash(path, path)
+        if (member := member_around(path)) is not None and not is_running(member):
+            path, is_db_named = member, True
+    if os.path.isdir(path) and member_dir(path) is not None:
+        refuse_running(path)
+        if (count := log_ahead(path)) != 0:
+            try:
+                path = files.enter_context(db_of_data_dir(path))
+                if count:
+                    sources.output.add_note("past.log-applied", count=count)
+            except Problem as problem:
+                sources.output.add_note("past.log-ahead", path=path)
+                defect = None if is_db_named else problem  # naming the file accepts a damaged log
+                if isinstance(problem, DoesNotRestore):
+                    path = files.enter_context(readable_part(path))
+    state = files.enter_context(closing(FileState(path, revision)))
+    state.name, state.defect, state.time_s = given_path, defect, time_of_path(given_path)
+    return state
+
+
+# ---- the backup target: exact times, and versions that etcd has compacted
+
+
+def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) -> State:
+    targets = load_targets(sources.backups, name, scope=RESTORABLE)
+    request = replace(request_for(sources, name), revision=revision, needs_users=False)
+    return from_backups(sources, targets, request, partial(_stored_state, files))
+
+
+def time_of_stored(sources: Sources, name: str, revision: int) -> float:
+    """The time that `backup:NAME@REVISION` gets when it is opened, without fetching it. Raises Problem."""
+
+    def read(source: BackupSource, request: Request) -> float:
+        point = source.resolve(request)
+        return source.last_current_s(replace(point, time_ms=source.time_of(point)), request)
+
+    request = replace(request_for(sources, name), revision=revision, needs_users=False)
+    return from_backups(sources, load_targets(sources.backups, name, scope=RESTORABLE), request, read)
+
+
+def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> State:
+    """A restore point is built in a scratch directory for as long as it is read. Raises Problem."""
+    request = replace(request, needs_users=False)
+    record_request(source.sources.output, request)
+    point, path = files.enter_context(source.built(request))
+    base = point.chain.base
+    name = base.name if point.revision == base.revision else f"{base.name}@{point.revision}"
+    source.sources.output.result["backup"] = name
+    record_delivery(source.sources.output, source.history, point)
+    report_choice(source.sources.output, source.history, request, point)
+    state = files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
+    state.name, state.time_s = name, source.last_current_s(point, request)
+    return state
+
+
+def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:
+    """The targets that respond quickly, and from whose backups the running cluster has not diverged."""
+    try:
+        targets = load_targets(sources.backups, scope=RESTORABLE, patient=False)
+    except Problem:
+        return None
+    continued, problems = [], dict(targets.problems)
+    for target in targets.readable:
+        if not needs_segments or any(stored.listed_segments for stored in target.history.timelines):
+            try:
+                if BackupSource.of(sources, target).is_continued():
+                    continued.append(target)
+            except Problem as problem:
+                problems[target.url] = problem
+    return Targets(continued, problems) if continued else None
+
+
+def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
+    """Search the running cluster's stored changes in all targets. None without any. Raises Problem.
+
+    If a read fails, `search` is called again with each target alone.
+    """
+    for _ in range(_RELISTINGS_MAX):
+        with suppress(SegmentGoneError):  # An archiver has merged segments: the same changes have other names now.
+            return _list_and_search(sources, search)
+    return _list_and_search(sources, search)
+
+
+def _list_and_search(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
+    targets = _continued_targets(sources, needs_segments=True)
+    if targets is None:
+        return None
+    for url, unread in targets.problems.items():
+        reason = sources.output.text.reason(unread.id, unread.facts)
+        sources.output.add_note("finding.target-not-considered", url=url, reason=reason)
+    newest, problems = newest_target(targets.readable), dict(targets.problems)
+    current = [
+        target
+        for target in targets.readable
+        if target is newest or not is_abandoned(target.history.timelines[-1], newest.history)
+    ]
+    if len(current) > 1:
+        with suppress(Problem):  # The searches below show which target fails.
+            return _search_in(sources, current, search, problems)
+    for target in current:
+        try:
+            return _search_in(sources, [target], search, problems)
+        except Problem as problem:
+            problems[target.url] = problem
+    raise problems[current[0].url]
+
+
+def _search_in(
+    sources: Sources,
+    targets: Sequence[TargetHistory],
+    search: Callable[[StoredChanges], T],
+    problems: dict[str, Problem],
+) -> T:
+    """A later target supplies only the revisions that the earlier ones lack. Raises Problem."""
+    changes, used = StoredChanges(), []
+    for target in targets:
+        source = BackupSource.of(sources, target)
+        for stored in target.history.branches()[-1]:
+            is_needed = changes.add(source.store_of(stored), stored.usable_segments, stored.damaged_segments)
+            if is_needed and target not in used:
+                used.append(target)
+    result = search(changes)
+    for target in used:
+        report_target(sources.backups, sources.output, target, problems)
+    return result
+
+
+def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, first: int, last: int) -> None:
+    """Name the revisions from `first` to `last` that neither the segments nor the cluster have. Raises Problem."""
+    if not changes.missing(first, last):
+        return
+    oldest_live = sources.session.call(first_revision(sources.session.client, about or b"\0", last + 1))
+    for gap in changes.missing(first, oldest_live - 1):
+        sources.output.add_note("past.changes-missing", first=gap.first, last=gap.last)
+
+
+def with_stored_deletions(
+    sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int, revision: int | None = None
+) -> list[Deletion]:
+    """Add to the deletions in the running cluster their times, and those that only the segments still have.
+
+    With the cluster's `revision`, the revisions that could not be searched are reported.
+    """
+    deletions = list(found)
+    times: dict[int, int] = {}
+
+    def search(changes: StoredChanges) -> None:
+        deadline = time.monotonic() + LOOK_BACK_S
+        histories = [History(store, segments) for store, segments in changes.runs()]
+        archived: set[Deletion] = set()
+        for history in histories:
+            within, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
+            archived.update(within)
+            if ended_ms:
+                sources.output.add_note("past.looked-back", time=time_text(ended_ms))
+                break
+        others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
+        deletions[:] = merge_deletions([*found, *others])[:limit]
+        for history in histories:
+            times.update(history.times(deletion.first for deletion in deletions))
+        if revision is not None:
+            first = deletions[-1].first if len(deletions) >= limit else 1
+            _report_missing(sources, changes, prefix, first, revision)
+
+    try:
+        search_segments(sources, search)
+    except Problem as problem:
+        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
+    return [replace(deletion, time_ms=times.get(deletion.first, deletion.time_ms)) for deletion in deletions]
+
+
+def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:
+    """Add to versions of a key of the running cluster their times, and older versions from the segments."""
+    versions = list(found)
+    times: dict[int, int] = {}
+
+    def search(changes: StoredChanges) -> None:
+        deadline = time.monotonic() + LOOK_BACK_S
+        versions[:] = found
+        for store, segments in changes.runs():
+            history = History(store, segments)
+            if len(versions) < limit and time.monotonic() < deadline:
+                before = versions[-1].revision if versions else revision + 1
+                older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
+                versions.extend(older.versions)
+                if older.ended_ms:
+                    sources.output.add_note("past.looked-back", time=time_text(older.ended_ms))
+            times.update(history.times([version.revision for version in versions if version.revision not in times]))
+        first = versions[-1].revision if len(versions) >= limit else 1
+        _report_missing(sources, changes, key, first, found[-1].revision - 1 if found else revision)
+
+    try:
+        search_segments(sources, search)
+    except Problem as problem:
+        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
+    return [replace(version, time_ms=times.get(version.revision, version.time_ms)) for version in versions]

@@ -1,0 +1,147 @@
+"""The keys and accounts of the v2 API in a member's files or in a full backup. No db file or snapshot contains them."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.chain import NO_LIMIT
+from balsad.balsadm.backup.restore_points.outcomes import Request, RestorePoint
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.comparing.comparison import KeySet, pack_entry
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.directories import fetch_by_suffix
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.usage import may_have_v2_keys
+from balsad.base.go.timestamps import NS
+from balsad.server.offline.errors import OpsError
+from balsad.server.offline.v2_tree import replay_tree
+from balsad.server.v2store.node import Node
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store
+
+
+@dataclass(frozen=True, slots=True)
+class V2State:
+    saved: bytes = b""
+    """The tree as in a .snap file; empty if clients have stored nothing in it."""
+    is_complete: bool = True
+    """False if damaged files may hide later writes."""
+
+    def lacks(self, other: V2State) -> list[str]:
+        """The keys of `other` that are missing here, or have another value."""
+        differing = other._values().items() - self._values().items()
+        return sorted(path.removeprefix(KEYS_NAMESPACE) for path, _ in differing)
+
+    def key_set(self) -> KeySet:
+        """Convert it for comparison.py. The v2 API has no versions, so each write counts as a creation."""
+        tree, entries = self._tree(), {}
+        for node in _client_keys(tree):
+            key, value = _encoded(node.path.removeprefix(KEYS_NAMESPACE)), _encoded(node.value)
+            entries[key] = pack_entry(node.modified_index, node.modified_index, 1, lease=node.expires_ns, value=value)
+        return KeySet(tree.current_index, entries)
+
+    def client_values(self) -> dict[bytes, bytes]:
+        return {_encoded(path.removeprefix(KEYS_NAMESPACE)): _encoded(value) for path, value in self._values().items()}
+
+    def edited(self, removed: Iterable[bytes], added: Iterable[tuple[bytes, bytes, int]]) -> V2State:
+        """`added` has keys with their values and TTLs."""
+        tree, now_ns = self._tree(), time.time_ns()
+        for key in removed:
+            tree.delete_tree(_path_of(key))
+        for key, value, ttl_s in added:
+            tree.set(_path_of(key), value=value.decode(), expires_ns=now_ns + ttl_s * NS, now_ns=now_ns)
+        return V2State(save(tree), self.is_complete)
+
+    def _values(self) -> dict[str, str]:
+        return {node.path: node.value for node in _client_keys(self._tree())}
+
+    def _tree(self) -> Store:
+        tree = Store()
+        if self.saved:
+            recover(tree, self.saved)
+        return tree
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
+def _path_of(key: bytes) -> str:
+    return KEYS_NAMESPACE + key.decode(errors="surrogateescape")
+
+
+def _client_keys(tree: Store) -> Iterator[Node]:
+    pending = [tree.root]  # a recursive read would leave out the hidden keys
+    while pending:
+        node = pending.pop()
+        if node.children is None:
+            yield node
+        elif node.path != CLUSTER_NAMESPACE:
+            pending += node.children.values()
+
+
+def read_v2(data_dir: str) -> V2State:
+    """Read a data dir on this machine. Raises OSError."""
+    try:
+        replayed = replay_tree(data_dir)
+    except OpsError:
+        return V2State(is_complete=False)
+    tree = replayed.tree
+    state = V2State(save(tree), replayed.is_complete)
+    if tree.holds_only_cluster() and not V2State().lacks(state):
+        return V2State(is_complete=replayed.is_complete)
+    return state
+
+
+class StoredV2(NamedTuple):
+    state: V2State
+    time_ms: int
+    """Of their full backup."""
+
+
+def stored_v2(archive: Archive, point: RestorePoint, request: Request, identities: Sequence[Any]) -> StoredV2 | None:
+    """The keys of the last full backup before a point that could read them; None without any. Raises Problem.
+
+    They change no revision, so that backup can be later than the one from which the point is built.
+    """
+    base = point.chain.users_base
+    until_ms = base.time_ms if request.backup and request.time_ms is None else request.time_ms or NO_LIMIT
+    earlier = [
+        backup
+        for backup in point.stored.backups
+        if (backup.is_usable or backup.name == base.name) and not backup.manifest.left_out
+        if backup.manifest.revision <= max(point.revision, base.revision) and backup.manifest.time_ms <= until_ms
+    ]
+    if not earlier or earlier[0].manifest.v2 is None:
+        return None
+    tree = archive.read_v2(earlier[0], identities, time.time_ns())
+    return StoredV2(V2State(tree.saved), earlier[0].manifest.time_ms)
+
+
+def read_v2_on_host(host: MemberHost) -> V2State:
+    """Read a member's files, which are transferred only if they mention a v2 key. Raises Problem, OSError."""
+    if not may_have_v2_keys(host):
+        return V2State()
+    with scratch_dir(os.environ, "restores") as directory:
+        try:
+            fetch_v2_files(host, directory)
+        except HostFailed:
+            return V2State(is_complete=False)
+        return read_v2(directory)
+
+
+def fetch_v2_files(host: MemberHost, data_dir: str) -> None:
+    """Copy a member's WAL and .snap files into a new data dir. It may be running. Raises Problem, OSError."""
+    # The WAL comes first: the .snap file that it names exists by then.
+    HostWork(host, "").fetch("wal", os.path.join(data_dir, "member", "wal"))
+    snap_dir = os.path.join(data_dir, "member", "snap")
+    os.makedirs(snap_dir)
+    fetch_by_suffix(machine_of(host), f"{host.data_dir}/member/snap", "snap", snap_dir)

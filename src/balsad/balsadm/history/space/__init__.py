@@ -1,0 +1,1 @@
+"""Space usage by key prefix, for `du` and for the advice about a full database."""

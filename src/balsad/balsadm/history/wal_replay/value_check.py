@@ -1,0 +1,183 @@
+"""Compares the rows of a db with the puts in the log that is left. Rows have no checksum, but the log's records do.
+
+The rows that the log covers are a subsequence of its puts, so both are walked from their ends. A put without a row has
+failed or was compacted. A row without a put is older than the log, or damaged:
+
+    log            b=2   c=3   b=7   d=4        b=7 is in a transaction whose condition has failed
+    rows     a=1   b=2   c=9         d=4        a=1 is older than the log; c=9 is damaged, and was c=3
+
+Only the current row of a key is reported, because a new cluster drops the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from balsad.balsadm.history.wal_replay.logged_puts import (
+    SAME_KEY,
+    SAME_VALUE,
+    LoggedPut,
+    LoggedPuts,
+    fingerprint,
+    kept_value_fingerprint,
+)
+from balsad.server.offline.db_file import compacted_revision
+from balsad.server.offline.db_salvage import readable_rows
+from balsad.server.proto.kv_pb2 import KeyValue
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.page import LEAF, decode_leaf
+from balsad.server.storage.bolt.tree import View
+
+_MATCHES_FOR_PROOF: Final = 8
+"""A row from before the log can equal a failed put. So many of them in the right order do not."""
+_MISSES_MAX: Final = 64
+"""After so many rows in a row that resemble no put, the rest is older than the log."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SuspectRow:
+    row: bytes
+    is_damaged: bool
+    """False if failed puts could also explain it."""
+    original: LoggedPut | None = None
+    """The put that has written it, if only one can have."""
+
+    @property
+    def revision(self) -> int:
+        return schema.decode_revision(self.row)[0]
+
+
+@dataclass(slots=True)
+class _Miss:
+    """A row without a put at its place, which is `range(start, end)` among the puts."""
+
+    row: bytes
+    key: bytes
+    fingerprint: bytes
+    end: int
+    newer_matches: int
+    start: int = 0
+
+
+def suspect_rows(view: View, index: int, puts: LoggedPuts) -> list[SuspectRow]:
+    """`index` is the db's consistent index. Its pages must have been checked."""
+    if puts.last_index < index:  # the newest rows would seem to contradict the last puts
+        return []
+    return _Comparison(view, index, puts).suspects()
+
+
+class _Comparison:
+    def __init__(self, view: View, index: int, puts: LoggedPuts) -> None:
+        self._view, self._puts = view, puts
+        may_reject = any(readable_rows(view, schema.ALARM, [])) or any(readable_rows(view, schema.AUTH_USERS, []))
+        self._may_reject_until = index if may_reject else puts.may_reject_until
+        self._applied = puts.count_until(index)
+        self._matches = 0
+
+    def suspects(self) -> list[SuspectRow]:
+        suspects = {miss.row: (miss.key, suspect) for miss in self._align() if (suspect := self._judge(miss))}
+        if not suspects:
+            return []
+        keys, oldest = {key for key, _ in suspects.values()}, min(suspects)
+        current = []
+        for row, stored in _newest_rows(self._view):
+            if row < oldest:
+                break
+            if stored.key in keys:
+                keys.remove(stored.key)
+                if row in suspects:
+                    current.append(suspects[row][1])
+        return current
+
+    def _align(self) -> list[_Miss]:
+        """Give each row the newest put that is left and equals it. Returns the rows for which that fails."""
+        puts, end = self._puts, self._applied
+        misses: list[_Miss] = []
+        unbounded: list[_Miss] = []
+        strangers = 0
+        for row, stored in _newest_rows(self._view):
+            if not end or strangers > _MISSES_MAX:
+                break
+            if not stored.version:  # a deletion, or the empty row of a raised revision
+                continue
+            key = stored.key
+            own = fingerprint(key, stored.value)
+            position = puts.find(own, 0, end)
+            if puts.has_kept_values:
+                position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
+            if position < end - 1:
+                similar = puts.find(own[SAME_KEY], position + 1, end)
+                # Damage can also turn a value into an earlier one of its key.
+                if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
+                    miss = _Miss(row, key, own, end, self._matches)
+                    misses.append(miss)
+                    unbounded.append(miss)
+                    strangers += similar < 0 or not self._has_succeeded(puts[similar])
+                    continue
+            while unbounded:
+                unbounded.pop().start = position + 1
+            end, strangers = position, 0
+            self._matches += 1
+        return misses
+
+    def _judge(self, miss: _Miss) -> SuspectRow | None:
+        """None if the row resembles no put, and may be older than the log."""
+        puts = self._puts
+        same_key, same_value = self._similar(miss, SAME_KEY), self._similar(miss, SAME_VALUE)
+        is_surrounded = self._matches - miss.newer_matches >= _MATCHES_FOR_PROOF
+        is_logged = puts.find(miss.fingerprint, 0, puts.count) >= 0
+        # Without any common write, the db and the log are of different histories.
+        if is_logged or not self._matches:
+            return SuspectRow(row=miss.row, is_damaged=False) if same_key else None
+        if same_key and self._has_succeeded(same_key[0]):
+            return SuspectRow(row=miss.row, is_damaged=True, original=same_key[0])
+        # The last rows may have other keys because they are of another history.
+        if (is_surrounded and miss.newer_matches) or (same_key and (is_surrounded or self._follows_success(miss))):
+            candidates = same_key or same_value
+            return SuspectRow(row=miss.row, is_damaged=True, original=candidates[0] if len(candidates) == 1 else None)
+        is_between_matches = miss.start > 0
+        if same_key or is_between_matches or (same_value and not compacted_revision(self._view)):
+            return SuspectRow(row=miss.row, is_damaged=False)
+        return None
+
+    def _similar(self, miss: _Miss, part: slice) -> list[LoggedPut]:
+        """The newest put at the row's place that has this part of its fingerprint, and one more that differs."""
+        found: dict[bytes, LoggedPut] = {}
+        end = miss.end
+        while len(found) < 2 and (end := self._puts.find(miss.fingerprint[part], miss.start, end, part.start)) >= 0:
+            put = self._puts[end]
+            found.setdefault(put.fingerprint, put)
+        return list(found.values())
+
+    def _has_succeeded(self, put: LoggedPut) -> bool:
+        return put.is_unconditional and put.entry_index > self._may_reject_until
+
+    def _follows_success(self, miss: _Miss) -> bool:
+        """Whether the row is newer than one that the log has certainly written."""
+        if miss.start and self._has_succeeded(self._puts[miss.start - 1]):
+            return True
+        # Were it older than the log and than no compaction, every successful put would have a newer row.
+        is_uncompacted = schema.decode_revision(miss.row)[0] > compacted_revision(self._view)
+        return is_uncompacted and any(map(self._has_succeeded, self._puts.before(miss.end)))
+
+
+def _newest_rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
+    """The rows of the bucket `key`, the newest first. Raises ValueError."""
+    if (bucket := view.buckets.get(schema.KEY)) is None:
+        return
+    pages = [bucket.root]
+    while pages:
+        page_id = pages.pop()
+        page = view.page(page_id) if bucket.root else bucket.inline
+        if page[8] != LEAF:
+            pages += view.branch(page_id).pages
+            continue
+        rows, values = decode_leaf(page)
+        try:
+            yield from zip(reversed(rows), map(KeyValue.FromString, reversed(values)), strict=True)
+        except DecodeError as error:
+            raise ValueError(f"page {page_id} has an invalid row") from error

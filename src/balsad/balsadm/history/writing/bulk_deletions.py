@@ -1,0 +1,80 @@
+"""Finds the keys with leases that one request has deleted together with those of another lease. See lease_rule.py.
+
+It reads the cluster's own history. What that has compacted, or what this user may not read, is not found.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS
+from balsad.balsadm.history.changes import PART_KEYS
+from balsad.balsadm.history.live import CALL_S, LiveState, first_revision
+from balsad.balsadm.history.writing.deletion_log import deleted_since
+from balsad.balsadm.history.writing.lease_rule import Holder, holder_of
+from balsad.client import Client, prefix_end
+from balsad.client.messages import WatchCreateRequest
+from balsad.errors import CompactedError, PermissionDeniedError
+
+
+async def deleted_in_bulk(client: Client, absent: Mapping[bytes, Holder], revision: int, prefix: bytes) -> set[bytes]:
+    """Select from keys that are absent now, each with its holder in a state of this revision. Raises RequestError.
+
+    A key that has existed again since is not selected. All keys begin with `prefix`, which the user may read.
+    """
+    for scope in dict.fromkeys((b"", prefix)):
+        with suppress(PermissionDeniedError, CompactedError, Problem):
+            return await _search(client, absent, revision, scope)
+    return set()
+
+
+async def _search(client: Client, absent: Mapping[bytes, Holder], revision: int, scope: bytes) -> set[bytes]:
+    newest = (await LiveState.at(client, scope)).revision
+    start = max(revision, await first_revision(client, scope or b"\0", newest))
+    if start >= newest:
+        return set()
+    # In a copy of another history, the same revision means other writes.
+    then, keys, held = LiveState(client, start), sorted(absent), set[bytes]()
+    for at in range(0, len(keys), PART_KEYS):
+        page = await then.load(keys[at : at + PART_KEYS])
+        held.update(key for key, kv in page.items() if holder_of(kv) == absent[key])
+
+    found: set[bytes] = set()
+    for deleted_at, deleted in (await _deletions_of(client, held, start, scope)).items():
+        if len(deleted) > 1 and await _has_several_leases(LiveState(client, deleted_at - 1), deleted):
+            own = held.intersection(deleted)
+            found |= own - await deleted_since(client, own, deleted_at)
+        held.difference_update(deleted)
+    return found
+
+
+async def _deletions_of(client: Client, keys: set[bytes], revision: int, scope: bytes) -> dict[int, list[bytes]]:
+    """The revisions that first deleted these keys after `revision`, in order, each with all keys that it deleted."""
+    pending, deletions = set(keys), dict[int, list[bytes]]()
+    start, end = (scope, prefix_end(scope)) if scope else (b"\0", b"\0")
+    watcher = client.watch.watch(start, end, revision=revision + 1, filters=[WatchCreateRequest.NOPUT], fragment=True)
+    try:
+        while pending and (response := await watcher.next(timeout=CALL_S)) is not None:
+            by_revision: dict[int, list[bytes]] = {}
+            for event in response.events:
+                by_revision.setdefault(event.kv.mod_revision, []).append(event.kv.key)
+            for deleted_at, deleted in by_revision.items():
+                if not pending.isdisjoint(deleted):
+                    deletions[deleted_at] = deleted
+                    pending.difference_update(deleted)
+    finally:
+        watcher.cancel()
+    if watcher.error is not None:
+        raise watcher.error
+    return deletions
+
+
+async def _has_several_leases(state: LiveState, keys: Sequence[bytes]) -> bool:
+    leases: set[int] = set()
+    for at in range(0, len(keys), FIRST_PAGE_KEYS):
+        leases.update(kv.lease for kv in (await state.load(keys[at : at + FIRST_PAGE_KEYS])).values() if kv.lease)
+        if len(leases) > 1:
+            return True
+    return False

@@ -1,0 +1,124 @@
+"""Applies the rule for keys with leases (lease_rule.py) to old keys that are about to be written to a cluster.
+
+All coroutines raise RequestError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from contextlib import suppress
+from itertools import islice
+
+from balsad.balsadm.history.changes import Difference
+from balsad.balsadm.history.live import CALL_S
+from balsad.balsadm.history.writing.key_writer import CONCURRENT_WRITES, finish_all
+from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict, holder_of, judge_lease
+from balsad.client import Client
+from balsad.errors import PermissionDeniedError
+
+
+class LiveLeases:
+    """The leases of a cluster, as far as they have been read."""
+
+    def __init__(self, client: Client) -> None:
+        self.ttls: dict[int, int] = {}
+        """The time that each living one was granted for."""
+        self._client = client
+        self._asked: set[int] = set()
+        self._listed: frozenset[int] | None = None
+
+    async def read(self, leases: Iterable[int]) -> None:
+        """Add those that live to `ttls`. A user who may not list leases may still ask for each."""
+        client, unread = self._client, set(leases) - self._asked
+        if unread and not self._asked:
+            with suppress(PermissionDeniedError):
+                self._listed = frozenset(lease.ID for lease in (await client.lease.list(timeout=CALL_S)).leases)
+        self._asked |= unread
+        pending = iter(unread if self._listed is None else unread & self._listed)
+        while page := list(islice(pending, CONCURRENT_WRITES)):
+            responses = await finish_all(client, (client.lease.time_to_live(lease, timeout=CALL_S) for lease in page))
+            self.ttls.update((response.ID, response.grantedTTL) for response in responses if response.TTL >= 0)
+
+
+class LeaseCheck:
+    """Collects the keys that it leaves out."""
+
+    def __init__(
+        self,
+        client: Client,
+        age_s: float,
+        find_mistakes: Callable[[Mapping[bytes, Holder]], Awaitable[Set[bytes]]],
+        *,
+        strips_leases: bool,
+        permits_all: bool,
+    ) -> None:
+        """`find_mistakes` selects those of some absent keys that were deleted with the keys of other leases."""
+        self.live: set[int] = set()
+        """The living leases of the differences that have been yielded."""
+        self.held: set[bytes] = set()
+        """The keys that have another holder now."""
+        self.run_out: set[bytes] = set()
+        """The keys whose lease exists, but that may be released locks."""
+        self.unnoticed: set[bytes] = set()
+        """The keys that are left out, while their old holders still renew a lease that lacks them."""
+        self.returning: set[bytes] = set()
+        """The keys that are not left out, and go back to a holder that has lost them."""
+        self._leases = LiveLeases(client)
+        self._age_s = age_s
+        self._find_mistakes = find_mistakes
+        self._strips_leases = strips_leases
+        self._permits_all = permits_all
+
+    async def permitted(self, changes: AsyncIterable[Difference]) -> AsyncIterator[Difference]:
+        """Yield the differences that may be undone. Those with leases come last, so that they are judged together."""
+        leased: list[Difference] = []
+        async for change in changes:
+            if holder_of(change.old) or holder_of(change.new):
+                leased.append(change)
+            else:
+                yield change
+        await self._read_leases(leased)
+        mistakes = set[bytes]() if self._permits_all else await self._mistakes_among(leased)
+        for change in leased:
+            if self._permits_all or self._permits(change, self._judge(change, change.key in mistakes)):
+                yield change
+
+    async def _read_leases(self, changes: Sequence[Difference]) -> None:
+        if self._strips_leases:
+            return
+        self.live.update(present.lease for change in changes if (present := holder_of(change.new)))
+        lost = (change for change in changes if holder_of(change.old) != holder_of(change.new))
+        await self._leases.read(old.lease for change in lost if (old := holder_of(change.old)))
+        self.live.update(self._leases.ttls)
+
+    async def _mistakes_among(self, changes: Sequence[Difference]) -> Set[bytes]:
+        """The history is searched only for the keys whose verdict depends on it."""
+        doubtful = {}
+        for change in changes:
+            old = holder_of(change.old)
+            if old and old.lease in self.live and change.new is None and self._judge(change).is_left_out:
+                doubtful[change.key] = old
+        return await self._find_mistakes(doubtful) if doubtful else set()
+
+    def _judge(self, change: Difference, is_deleted_by_mistake: bool = False) -> LeaseVerdict:
+        old, present = holder_of(change.old), holder_of(change.new)
+        ttl_s = self._leases.ttls.get(old.lease) if old else None
+        return judge_lease(
+            change.key, old, present, ttl_s=ttl_s, age_s=self._age_s, is_deleted_by_mistake=is_deleted_by_mistake
+        )
+
+    def _permits(self, change: Difference, verdict: LeaseVerdict) -> bool:
+        """Record the verdict. A key whose lease is gone cannot get it back, which `plan_rollback` reports."""
+        old, present = holder_of(change.old), holder_of(change.new)
+        is_renewed = old is not None and old.lease in self.live and (present is None or present.lease != old.lease)
+        if verdict is LeaseVerdict.OTHER_HOLDER:
+            self.held.add(change.key)
+        elif verdict.may_be_released and is_renewed:
+            self.run_out.add(change.key)
+        else:
+            if verdict.is_returning:
+                self.returning.add(change.key)
+            return True
+        if is_renewed:
+            self.unnoticed.add(change.key)
+        return False
