@@ -122,7 +122,7 @@ class Channel:
         self.on_failure: Callable[[int, Status, str], None] | None = None
         # In bytes; 0 leaves it to the server.
         self.request_bytes_max = 0
-        self.answer_bytes_max = 0
+        self.response_bytes_max = 0
         self._random = random
         self._closed = False
         self._waiters: deque[Any] = deque()
@@ -168,7 +168,7 @@ class Channel:
             pings_idle=self._pings_idle,
         )
         channel.timeout_s, channel.explains, channel.token = self.timeout_s, self.explains, self.token
-        channel.request_bytes_max, channel.answer_bytes_max = self.request_bytes_max, self.answer_bytes_max
+        channel.request_bytes_max, channel.response_bytes_max = self.request_bytes_max, self.response_bytes_max
         channel.on_failure, channel.namespace = self.on_failure, self.namespace
         return channel
 
@@ -281,7 +281,7 @@ class Channel:
             if attempts is not None and attempts.leaderless and ended.text != NO_LEADER:
                 self._leader_wait.release_all()
             if ended.code == OK and response is not None:
-                if not self.answer_bytes_max or len(response) <= self.answer_bytes_max:
+                if not self.response_bytes_max or len(response) <= self.response_bytes_max:
                     return decode(kind, response)
             if ended.code == DEADLINE_EXCEEDED:
                 connection.cancel(reply)
@@ -328,7 +328,7 @@ class Channel:
         if status.code == OK:
             if response is None:
                 raise error_of_status(Status(INTERNAL, "the server ended the call without a response"))
-            status = too_large("received", len(response), self.answer_bytes_max)
+            status = too_large("received", len(response), self.response_bytes_max)
         if waits_for_leader and status.text == NO_LEADER:
             attempts.leaderless += 1
             if attempts.leaderless >= len(self.links):  # until then, the next endpoint may have one

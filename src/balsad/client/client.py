@@ -276,7 +276,7 @@ class Client:
         client.channel.lacks_token = self.channel.lacks_token
         client.channel.login_history = self.channel.login_history
         client.channel.request_bytes_max = self.channel.request_bytes_max
-        client.channel.answer_bytes_max = self.channel.answer_bytes_max
+        client.channel.response_bytes_max = self.channel.response_bytes_max
         client.channel.on_failure = self.channel.on_failure
         client.channel.timeout_s = self.channel.timeout_s
         client.channel.explains = self.channel.explains

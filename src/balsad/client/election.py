@@ -67,7 +67,7 @@ class Election:
             await place.leave_quietly()
             raise
         self._leads = True
-        place.stay()
+        place.watch_own_key()
         self.header = header
 
     async def wait_lost(self, *, timeout: float | None = None) -> None:

@@ -129,7 +129,7 @@ class ClientConnection(FastResponses):
         self.pings_too_often = False
         """The server closed the connection because of too many pings."""
         self.ping_waits = False
-        """The server sent a BDP ping, and its windows are large enough, so `answer_ping` can be delayed.
+        """The server sent a BDP ping, and its windows are large enough, so `acknowledge_ping` can be delayed.
 
         It sends no other ping until then. Acknowledging at once would cost each small call a wakeup and a write.
         """
@@ -238,7 +238,7 @@ class ClientConnection(FastResponses):
         """Send a PING; `pings_acked` counts the acknowledgements."""
         self.out.append(ping(b"balsad\0\0"))
 
-    def answer_ping(self) -> None:
+    def acknowledge_ping(self) -> None:
         """Acknowledge the PING that `ping_waits` reports."""
         self.ping_waits = False
         self.out += (PING_ACK_HEAD, _MEASURING_PING)
@@ -314,7 +314,7 @@ class ClientConnection(FastResponses):
             if available <= 0:
                 self._held_back = True
                 if self.ping_waits:
-                    self.answer_ping()
+                    self.acknowledge_ping()
                 return
             part = data[:available]
             if len(part) == len(data):

@@ -66,7 +66,7 @@ class Lock:
         except BaseException:
             await place.leave_quietly()
             raise
-        place.stay()
+        place.watch_own_key()
         self._place, self.key, self.revision, self.header = place, place.key, place.revision, place.header
         return True
 

@@ -177,7 +177,7 @@ class QueueEntry:
 
     # ---- first in the queue
 
-    def stay(self) -> None:
+    def watch_own_key(self) -> None:
         """Watch the key, so that `is_kept` is correct even if another client deletes it."""
         if self._guard is not None:
             self._guard.cancel()

@@ -141,7 +141,7 @@ class Wire:
     def _acknowledge_ping(self) -> None:
         self._ping_timer = None
         if self.connection.ping_waits and not self.connection.closed:
-            self.connection.answer_ping()
+            self.connection.acknowledge_ping()
             self.flush()
 
     def fail(self, error: Exception) -> None:

@@ -212,7 +212,7 @@ class Context:
         client.channel.on_failure = self._on_failure
         client.channel.token = settings.token
         client.channel.request_bytes_max = self.flags.number("max-request-bytes")
-        client.channel.answer_bytes_max = self.flags.number("max-recv-bytes")
+        client.channel.response_bytes_max = self.flags.number("max-recv-bytes")
         self.last_client = client
         return client
 

@@ -30,5 +30,5 @@ def create_client(
         )
     client = sync.Client([address], tls=tls, timeout=timeout, user=user, password=password, **settings)
     channel = client._inner.channel
-    channel.request_bytes_max, channel.answer_bytes_max = request_bytes_max, response_bytes_max
+    channel.request_bytes_max, channel.response_bytes_max = request_bytes_max, response_bytes_max
     return client

@@ -14,7 +14,7 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.configuration.spool import Spool
 from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.full.run import BackupOutcome, BackupRun, Options, Progress
-from balsad.balsadm.backup.members.source import Source
+from balsad.balsadm.backup.members.source import SourceMember
 from balsad.balsadm.backup.targets import Target
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
@@ -49,12 +49,12 @@ def fill(etcd: Member, count: int = 40, size: int = 10_000) -> None:
 
 
 @contextmanager
-def source_of(endpoints: Sequence[str], user: str = "", password: str = "") -> Iterator[Source]:
+def source_of(endpoints: Sequence[str], user: str = "", password: str = "") -> Iterator[SourceMember]:
     loop = SmallLoop()
     client = Client(list(endpoints), loop=loop, user=user, password=password)
     try:
         loop.run(client.connect())
-        yield Source(client, loop, 5.0)
+        yield SourceMember(client, loop, 5.0)
     finally:
         loop.run(client.close())
 

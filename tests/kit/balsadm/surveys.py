@@ -21,7 +21,7 @@ from balsad.balsadm.survey.readings.host import (
     Obstacle,
     RejectedClients,
     Restarts,
-    Rival,
+    SecondCluster,
 )
 from balsad.balsadm.survey.readings.rebuild import (
     RetiredBecause,
@@ -135,7 +135,7 @@ def replacing(name):
     return OpenRepair(id="r", is_running=False, changed_members=frozenset({name}))
 
 
-RIVAL = Rival(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c2", revision=50)
+RIVAL = SecondCluster(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c2", revision=50)
 AHEAD = tuple(replace(RIVAL, name=name, cluster_id="c1", is_member=True) for name in ("m1", "m2"))
 EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
 THREE = survey("up", "up", "up")
@@ -259,7 +259,7 @@ EXAMPLES = [
     (survey("off", "foreign", "stopped"), "two-histories", "recover --from m2"),
     (survey("up", "up", "unstarted"), "unstarted", "member remove 3 --gone"),
     (survey("up", "up", "readded"), "without-data", "recover member n3 --peer-url https://10.0.0.3:2380"),
-    (survey("up", rivals=(RIVAL,), are_copies_read=False), "two-histories", "recover"),
+    (survey("up", second_clusters=(RIVAL,), are_copies_read=False), "two-histories", "recover"),
     (survey("up", "up", "ahead"), "two-histories", "recover --from m3"),
     (survey("up", "up", "moved"), "address-changed", "recover --address m3=10.1.0.9"),
     (survey("moved", "off", "off"), "address-changed", "recover --address m1=10.1.0.9,m2=ADDRESS,m3=ADDRESS"),
@@ -286,7 +286,7 @@ EXAMPLES = [
     (survey("up", "up", "damaged"), "without-data", "recover member m3"),
     (survey("up", "up", "up", hashes=hashes(7, 7, 8)), "without-data", "recover member m3"),
     (survey(*["up"] * 5, hashes=hashes(7, 7, 7, 8, 8)), "without-data", "recover member m4"),
-    (survey("up", "up", "up", hashes=hashes(7, 7, 8), rivals=AHEAD), "without-data", "recover member m3"),
+    (survey("up", "up", "up", hashes=hashes(7, 7, 8), second_clusters=AHEAD), "without-data", "recover member m3"),
     (survey("up", "up", "off"), "absent", "recover --gone m3"),
     (survey("up", "up", "blank"), "blank", "recover --gone m3"),
 ]

@@ -296,9 +296,9 @@ def authority_that_may_not_sign() -> Kind:
 
 @kind
 def stranger_with_the_name_of_an_authority() -> Kind:
-    top, stranger = authority("known"), authority("known")
-    leaf = issue("of a stranger", stranger, usage=("data_encipherment",))
-    return Kind((leaf, stranger), (top,), as_client=False, as_server=False)
+    top, foreign_server = authority("known"), authority("known")
+    leaf = issue("of a stranger", foreign_server, usage=("data_encipherment",))
+    return Kind((leaf, foreign_server), (top,), as_client=False, as_server=False)
 
 
 @kind

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 import balsad.balsadm
-from balsad.balsadm.backup.verification.drill import Drill, examine
+from balsad.balsadm.backup.verification.restore_test import RestoreTest, examine
 from balsad.server.offline import wal_scan
 from balsad.server.storage.wal.options import WalOptions
 
@@ -44,11 +44,11 @@ def reduce_idle_work():
 def run_restore_tests_in_process():
     """Another interpreter would need a second to start."""
 
-    def run(drill, path, revision, ask_live, expect, *, check="pages", read_all=False):
+    def run(restore_test, path, revision, ask_live, expect, *, check="pages", read_all=False):
         live = ask_live()
         request = {"path": path, "revision": revision, "expect": expect, "check": check, "read_all": read_all}
         with tempfile.TemporaryDirectory(dir=Path(path).parent) as scratch:
             return asyncio.run(examine(scratch, lambda: live.compacted if live else 0, **request))
 
-    Drill.__init__ = Drill.close = lambda drill: None
-    Drill.run = run
+    RestoreTest.__init__ = RestoreTest.close = lambda restore_test: None
+    RestoreTest.run = run

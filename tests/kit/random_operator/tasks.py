@@ -127,10 +127,10 @@ def recover_member_of_other_cluster(operator, names):
 def recover_quorum_beside_other_cluster(operator, names):
     if len(names) < 3 or not operator.site.workstation.has_thread_hosts:
         return None
-    stranger, *erased = operator.random.sample(lost := _choose_majority(operator, names), len(lost))
+    foreign_server, *erased = operator.random.sample(lost := _choose_majority(operator, names), len(lost))
     for name in erased:
         operator.hosts[name].erase_data()
-    _live_as_other_cluster(operator, stranger, keeps_data=False)
+    _live_as_other_cluster(operator, foreign_server, keeps_data=False)
     return Task(["recover", "quorum"], names, strands_writes=True, may_refuse=True, faults=("none",), is_outage=True)
 
 

@@ -316,7 +316,7 @@ def test_a_bdp_ping_is_deferred_unless_an_upload_needs_window() -> None:
     server = Server()
     server.give(frame(6, 0, 0, measuring))
     assert (server.written(), server.connection.ping_waits) == ([], True)
-    server.connection.answer_ping()
+    server.connection.acknowledge_ping()
     assert (server.written(), server.connection.ping_waits) == ([(6, 1, 0, measuring)], False)
 
     server.give(frame(6, 0, 0, measuring))

@@ -130,7 +130,7 @@ class CertificateUnreadable(Problem, ids=["certificate-files"]): ...
 class Compacted(Problem, ids=["compacted"]): ...
 
 
-class NoRoom(Problem, ids=["keys-need-space", "keys-exceed-quota"]):
+class NotEnoughSpace(Problem, ids=["keys-need-space", "keys-exceed-quota"]):
     """Old keys would fill the database."""
 
 

@@ -183,7 +183,7 @@ async def log_in(client: Client) -> None:
 
 async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
     """Probe and classify every member; works without a quorum. Raises RequestError if no endpoint lists the members."""
-    await reach(client, timeout_s, patience_s=_STARTUP_WAIT_S)
+    await reach(client, timeout_s, wait_s=_STARTUP_WAIT_S)
     listed = await _list_members(client, timeout_s)
     members = await probe_members(client, listed.members, listed.header.cluster_id, timeout_s)
     healthy = [member for member in members if member.is_healthy and not member.member.isLearner]

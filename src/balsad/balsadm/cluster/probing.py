@@ -151,12 +151,12 @@ def _follows_quorum_check(error: RequestError) -> bool:
     return getattr(error, "status", error.code) in (*codes, Code.DATA_LOSS)
 
 
-async def reach(client: Client, timeout_s: float, *, patience_s: float = 0.0) -> None:
+async def reach(client: Client, timeout_s: float, *, wait_s: float = 0.0) -> None:
     """Connect to any of the endpoints. Unlike a call, raises RequestError as soon as none can be reached.
 
-    `patience_s`: keep trying for this long while connections are refused, since the members may be starting.
+    `wait_s`: keep trying for this long while connections are refused, since the members may be starting.
     """
-    end = client.loop.time() + patience_s
+    end = client.loop.time() + wait_s
     while await client.channel.wire(client.channel.deadline(timeout_s)) is None:
         try:
             await client.maintenance.status(timeout=0.0)  # raises with the reason

@@ -20,7 +20,7 @@ from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem, TargetEmpty
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.doctor.gather import with_unread
-from balsad.balsadm.survey.inputs import Sources, has_backups
+from balsad.balsadm.survey.inputs import SurveyInputs, has_backups
 from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
 from balsad.balsadm.texts.message import statement_of
 
@@ -38,7 +38,7 @@ _FIXED_BY_PROTECT: Final = (_POLICY_OUTDATED, "guard-keys-differ", "backups-of-o
 """The IDs of the faults in a target's setup."""
 
 
-def with_backups(sources: Sources, facts: Facts) -> Facts:
+def with_backups(sources: SurveyInputs, facts: Facts) -> Facts:
     """Add the backup jobs and both targets to the facts."""
     from balsad.balsadm.backup.schedule.installed import job_findings
 
@@ -57,7 +57,7 @@ def with_backups(sources: Sources, facts: Facts) -> Facts:
         return with_unread(facts, "backups", connection.title, texts(f"problem.{problem.id}", **problem.facts))
 
 
-def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:
+def _with_first_target(sources: SurveyInputs, facts: Facts, revision: int) -> Facts:
     """Add the first target's backups and findings, or the reason why it cannot be read."""
     from balsad.balsadm.backup.protection.health import backup_health
 
@@ -132,7 +132,7 @@ def _has_operator_accepted_loss(health: BackupHealth, facts: Facts) -> bool:
     return health.lost_ms / 1000 <= choice.until
 
 
-def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:
+def _with_second_target(sources: SurveyInputs, facts: Facts, settings: BackupSettings, revision: int) -> Facts:
     """Add the second target. All its faults are one finding, so that it is never mistaken for the first."""
     from balsad.balsadm.backup.protection.health import backup_health, copy_failure
 

@@ -24,12 +24,12 @@ from balsad.balsadm.doctor.checks import (
     USERS,
 )
 from balsad.balsadm.hosts.transport.interface import SshMissing
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
 
 def collect(
-    sources: Sources,
+    sources: SurveyInputs,
     facts: Facts,
     wanted: frozenset[str],
     *,

@@ -27,7 +27,7 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.collection import collect
 from balsad.balsadm.survey.cluster_survey import take_survey
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class Examination:
 
 
 def examine(
-    sources: Sources,
+    sources: SurveyInputs,
     ids: Sequence[str] = (),
     *,
     inspects_hosts: bool = False,
@@ -93,7 +93,7 @@ def examine(
     return Examination(facts, survey.members, findings, survey.failure, survey.visits)
 
 
-def summarize(sources: Sources, *, is_thorough: bool = False) -> Examination:
+def summarize(sources: SurveyInputs, *, is_thorough: bool = False) -> Examination:
     """Run the checks of `balsadm status`. `is_thorough`: also all others that need only metrics and certificates."""
     survey = take_survey(sources, Depth.FAILED_HOSTS)
     has_cluster_file = sources.session.connection.cluster is not None
@@ -103,7 +103,7 @@ def summarize(sources: Sources, *, is_thorough: bool = False) -> Examination:
 
 
 def gather(
-    sources: Sources,
+    sources: SurveyInputs,
     facts: Facts,
     wanted: frozenset[str],
     ids: Sequence[str] = (),

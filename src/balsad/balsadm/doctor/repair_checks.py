@@ -17,14 +17,14 @@ from balsad.balsadm.doctor.checks import (
 from balsad.balsadm.doctor.gather import with_certificates, with_hashes
 from balsad.balsadm.survey.api_facts import initial_facts
 from balsad.balsadm.survey.cluster_survey import take_survey
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, members_of
 
 if TYPE_CHECKING:
     from balsad.balsadm.cluster.cluster_client import ClusterClient
 
 
-def refuse_expired_certificates(sources: Sources, statuses: Sequence[MemberStatus] = ()) -> None:
+def refuse_expired_certificates(sources: SurveyInputs, statuses: Sequence[MemberStatus] = ()) -> None:
     """Raises Problem if a certificate of these members, or else of an endpoint, has expired."""
     facts = Facts(now=time.time(), endpoints=sources.session.connection.endpoints, members=members_of(statuses))
     facts = with_certificates(facts, sources.session.connection)
@@ -34,7 +34,7 @@ def refuse_expired_certificates(sources: Sources, statuses: Sequence[MemberStatu
             raise Problem("certificate-ended", code=REFUSED, name=certificate.about, date=date)
 
 
-def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
+def refuse_different_keys(sources: SurveyInputs, cluster: ClusterClient) -> None:
     """Raises Problem if members of one cluster differ: the one with the longest log may be the corrupt one."""
     members = cluster.probe_if_up()
     if not members:
@@ -60,13 +60,13 @@ def refuse_unhashed_member(facts: Facts) -> None:
             raise Problem("keys-uncompared", code=REFUSED, member=name, reason=unknown.reason)
 
 
-def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
+def report_hidden(sources: SurveyInputs, statuses: Sequence[MemberStatus]) -> None:
     """Report members that are unreachable from this machine only: replacing their data would not help."""
     facts = replace(initial_facts(sources), members=members_of(statuses))
     sources.output.report(*diagnose(facts, ["member-hidden"]))
 
 
-def report_removed_pods(sources: Sources) -> None:
+def report_removed_pods(sources: SurveyInputs) -> None:
     """Warn of pods that are no longer members.
 
     A full database fails the probe of Bitnami's chart. The pod is then stopped, and its hook removes the member.

@@ -22,7 +22,7 @@ from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, r
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.store import open_store, store_path
 from balsad.balsadm.survey.cluster_survey import ClusterSurvey
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 
 _SAMPLE_S: Final = 1.1
@@ -33,7 +33,7 @@ _SAME_START_S: Final = 2.0
 """By how much two readings of one process's start time may differ."""
 
 
-def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids: Sequence[str]) -> Facts:
+def with_sample(sources: SurveyInputs, survey: ClusterSurvey, *, uses_ssh: bool, ids: Sequence[str]) -> Facts:
     """Add a sample of the running members to the facts. It takes longer if checks were requested by their `ids`."""
     facts, session = survey.facts, sources.session
     # A member that hangs on a stalled disk may still serve its metrics.

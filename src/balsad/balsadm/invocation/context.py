@@ -248,7 +248,7 @@ class Context:
         name = connection.name or "yes"
         if self.output.format == "json" or not sys.stdin.isatty():
             raise ConsentMissing("not-agreed", code=REFUSED)
-        self.output.make_room()
+        self.output.clear_status_line()
         question = self.text("plan.type-name", name=name) if connection.name else self.text("plan.type-yes")
         os.write(2, f"{question}\n> ".encode())
         if sys.stdin.readline().strip() not in (name, connection.label):

@@ -32,7 +32,7 @@ from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.verification.verify import drill_backup
+from balsad.balsadm.backup.verification.verify import run_restore_test
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
@@ -238,7 +238,9 @@ class Installation:
         if is_readable:
             expect, now = settings.table.get("expect", {}), datetime.now(UTC)
             with scratch_dir(os.environ, "drills") as scratch:
-                failures = drill_backup(archive, backup, identities, scratch, expect=expect, read_all=False, now=now)[1]
+                failures = run_restore_test(
+                    archive, backup, identities, scratch, expect=expect, read_all=False, now=now
+                )[1]
             self._context.output.find_errors(failures, backup.name)
             backup = archive.find(response.backup)
         else:

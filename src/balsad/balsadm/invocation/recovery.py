@@ -224,7 +224,7 @@ class Recovery:
         """Whether the cluster has regained its quorum while the survey was reading the hosts."""
         facts = report.facts
         running = [member for member in facts.voters if member.host.is_running and not member.is_foreign]
-        if facts.has_quorum or facts.rivals or not self.session.has_client:
+        if facts.has_quorum or facts.second_clusters or not self.session.has_client:
             return False
         urls = [url for member in running for url in routes.member_urls(member.client_urls)[:1]]
         return bool(ClusterClient(self.session.client, self.session.loop, self.session).serving(urls))
@@ -388,7 +388,8 @@ class Recovery:
                 raise refusal.suggest(RECOVER.with_arguments("--user", "root")) from problem
 
     def _follow_hosts(self, report: Examination) -> None:
-        """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a rival."""
+        """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a second
+        cluster."""
         connection = self.session.connection
         found = {
             name: visit.installation.host.ssh
@@ -396,7 +397,7 @@ class Recovery:
             if visit.evidence.addresses_after_move or (name in self.answers.addresses and name not in self.answers.gone)
         }
         self.session.reconnect(replace(connection, ssh_by_member={**connection.ssh_by_member, **found}))
-        self.session.add_endpoints([rival.endpoint for rival in report.facts.rivals])
+        self.session.add_endpoints([second_cluster.endpoint for second_cluster in report.facts.second_clusters])
 
     def _reconnect(self, report: Examination) -> None:
         """An operation may have changed the cluster file, the certificates and the addresses."""

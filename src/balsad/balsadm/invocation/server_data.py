@@ -13,13 +13,13 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.survey.cluster_survey import take_survey
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
 
-def fetch_server_data(files: ExitStack, sources: Sources, name: str) -> str | None:
+def fetch_server_data(files: ExitStack, sources: SurveyInputs, name: str) -> str | None:
     """The path of the copy, which exists until `files` is closed; None for an unknown name. Raises Problem, OSError."""
     if (server := _find_server(sources, name)) is None:
         return None
@@ -40,13 +40,13 @@ def fetch_server_data(files: ExitStack, sources: Sources, name: str) -> str | No
     return data_dir
 
 
-def _save_snapshot(sources: Sources, name: str, endpoint: str, path: str) -> None:
+def _save_snapshot(sources: SurveyInputs, name: str, endpoint: str, path: str) -> None:
     cluster = connect(sources.session, may_be_down=True)
     status = cluster.at(endpoint, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
     save_snapshot(cluster, MemberStatus(Member(name=name), endpoint=endpoint, status=status), path)
 
 
-def _find_server(sources: Sources, name: str) -> KnownMember | None:
+def _find_server(sources: SurveyInputs, name: str) -> KnownMember | None:
     """Only the survey of `recover` finds every former member, so it follows if a quick one does not have the name."""
     for depth in (Depth.FAILED_HOSTS, Depth.ALL_HOSTS):
         with sources.output.muted():
@@ -61,7 +61,7 @@ def _server_in(facts: Facts, name: str) -> KnownMember | None:
     servers = [KnownMember(name=member.name, peer_urls=tuple(member.peer_urls)) for member in facts.members]
     servers += [KnownMember(name=copy.name, peer_urls=(copy.peer_url,)) for copy in facts.copies if copy.peer_url]
     peer_urls = next((server.peer_urls for server in servers if server.name == name), ())
-    responding = [(rival.name, rival.endpoint) for rival in facts.rivals]
+    responding = [(second_cluster.name, second_cluster.endpoint) for second_cluster in facts.second_clusters]
     responding += [(member.name, member.endpoint) for member in facts.responding]
     endpoints = tuple(endpoint for own_name, endpoint in responding if own_name == name)[:1]
     return KnownMember(name=name, peer_urls=peer_urls, client_urls=endpoints) if peer_urls or endpoints else None

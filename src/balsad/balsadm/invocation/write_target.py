@@ -23,6 +23,8 @@ def require_one_cluster(context: Context, endpoints: Sequence[str] = ()) -> None
     addresses = {address_of(endpoint) for endpoint in endpoints or session.client.endpoints}
     if len(addresses) < 2:
         return
-    for rival in facts_from_probes(context, session.probe(), Depth.FAILED_HOSTS).rivals:
-        if address_of(rival.endpoint) in addresses:
-            raise Problem("writes-to-two-clusters", code=REFUSED, endpoint=rival.endpoint).suggest(balsadm("recover"))
+    for second_cluster in facts_from_probes(context, session.probe(), Depth.FAILED_HOSTS).second_clusters:
+        if address_of(second_cluster.endpoint) in addresses:
+            raise Problem("writes-to-two-clusters", code=REFUSED, endpoint=second_cluster.endpoint).suggest(
+                balsadm("recover")
+            )

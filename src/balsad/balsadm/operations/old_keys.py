@@ -188,7 +188,7 @@ class OldKeys:
         for keys in (self.missing, self.changed, self.deleted):
             keys[:] = [key for key in keys if not self.objects.leaves_out(key)]
 
-        self.warnings = await self._quota.require_room(self._put_sizes(), is_dry_run=self._options.is_dry_run)
+        self.warnings = await self._quota.require_space(self._put_sizes(), is_dry_run=self._options.is_dry_run)
         self.warnings += await checks.findings(self.objects, of_terminating=not selection.is_termination_explained)
         self.warnings += self._lease_warnings()
         self.warnings += _unserved_findings(self.objects.unserved)
@@ -286,7 +286,7 @@ class OldKeys:
         if not self.count:
             return
         writer, selection = self._writer, self._selection
-        await self._quota.require_room(self._put_sizes(), is_dry_run=False)
+        await self._quota.require_space(self._put_sizes(), is_dry_run=False)
         self._revision_before = (await LiveState.at(self._client, next(iter(self._held_steps or self._sizes)))).revision
         await selection.before_writing()
 

@@ -25,7 +25,7 @@ from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file
@@ -33,7 +33,7 @@ from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 
 
-def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
+def settle_declined(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
     """Keep the cluster's data instead of each copy that the survey has reported."""
     declined = [copy for copy in facts.copies if copy.needs_decision or copy.is_possible_loss or copy.is_settled]
     if not declined and facts.setback is not None:
@@ -51,13 +51,13 @@ def files_given_up(facts: Facts, source: str) -> list[DataCopy]:
     return [copy for copy in known if not copy.is_named(source)]
 
 
-def settle_after_rebuild(sources: Sources, copies: Sequence[DataCopy]) -> None:
+def settle_after_rebuild(sources: SurveyInputs, copies: Sequence[DataCopy]) -> None:
     """Record in a new cluster the files whose keys the operator was shown before its plan."""
     survey = survey_members(sources, Depth.ALL_HOSTS)
     _record(CopySearch(sources, survey.facts, survey.visits), copies)
 
 
-def settle_merged(sources: Sources, db_path: str, keys: KeySet) -> None:
+def settle_merged(sources: SurveyInputs, db_path: str, keys: KeySet) -> None:
     """Settle the copies whose keys this db file has, whichever name the operator has used for it."""
     survey = survey_members(sources, Depth.ALL_HOSTS)
     search = CopySearch(sources, survey.facts, survey.visits)

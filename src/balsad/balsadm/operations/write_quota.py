@@ -46,7 +46,7 @@ class QuotaCheck:
         self._quotas: dict[str, int] | None = None
         """By endpoint; 0 without a limit."""
 
-    async def require_room(self, sizes: Sequence[int], *, is_dry_run: bool) -> list[Finding]:
+    async def require_space(self, sizes: Sequence[int], *, is_dry_run: bool) -> list[Finding]:
         """Raise Problem unless puts of these sizes fit on each member. Returns warnings."""
         if not sizes:
             return []

@@ -62,7 +62,7 @@ class _Page:
     repeats_steps: bool = False
     part: str = ""
     """The part of a report to which the last line belongs; empty before the first line."""
-    said: list[Item] = field(default_factory=list)
+    printed: list[Item] = field(default_factory=list)
     """What is not to be repeated."""
     has_status: bool = False
     slow_status: threading.Timer | None = None
@@ -191,8 +191,8 @@ class Output:
         """Print on standard error, in every format, why the command ends. A plan that it has not shown is void."""
         self._page.plan = []
         self.show_plan(())
-        new = [item for item in items if item not in self._page.said]  # members may fail for one reason
-        self._page.said += new
+        new = [item for item in items if item not in self._page.printed]  # members may fail for one reason
+        self._page.printed += new
         self._log_part("failure", new)
 
     def _log_part(self, part: str, items: Iterable[Item]) -> None:
@@ -243,8 +243,8 @@ class Output:
 
     def note_once(self, text_id: str, /, **facts: object) -> None:
         """`add_note`, unless this command has already said the same."""
-        if not self._is_muted and (note := Note(text_id, facts)) not in self._page.said:
-            self._page.said.append(note)
+        if not self._is_muted and (note := Note(text_id, facts)) not in self._page.printed:
+            self._page.printed.append(note)
             self.add_note(text_id, **facts)
 
     def say(self, text_id: str, /, **facts: object) -> None:
@@ -276,14 +276,14 @@ class Output:
             return
         line, cells = printable(redact(self.text(text_id, **facts)), keep=""), terminal_width()
         if not self.is_live:
-            self.make_room()
+            self.clear_status_line()
             timer = self._page.slow_status = threading.Timer(TIMING.log_quiet_s, self.console.error_from_thread, [line])
             timer.daemon = True
             timer.start()
             return
         while width(line) >= cells:  # a line that has wrapped could not be erased
             line = line[: min(len(line), cells) - 1]
-        self.make_room()
+        self.clear_status_line()
         self.console.write_error(CLEAR_LINE + line)
         self._page.has_status = True
 
@@ -295,7 +295,7 @@ class Output:
 
     def ask(self, text_id: str, /, **facts: object) -> None:
         """Print a question on standard error. The caller reads the answer."""
-        self.make_room()
+        self.clear_status_line()
         self.console.write_error("\n".join(self._error_renderer.prose(self.text(text_id, **facts))) + " ")
 
     @contextmanager
@@ -334,7 +334,7 @@ class Output:
             meter.clear()
             self._meters.remove(meter)
 
-    def make_room(self) -> None:
+    def clear_status_line(self) -> None:
         """Call it before anything else writes to the terminal."""
         self.end_progress()
         self.console.flush()

@@ -33,7 +33,7 @@ class StepProgress:
             self._output.say_detail(
                 "recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}"
             )
-            self._output.make_room()
+            self._output.clear_status_line()
         self._step = ""
 
     @contextmanager

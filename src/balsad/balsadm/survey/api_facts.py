@@ -4,7 +4,7 @@
 
     missing_members   members of the cluster file that `etcd --force-new-cluster` has dropped
     removed_here      this machine's member has data, but is no longer listed
-    rivals            running servers that belong to this cluster, but have a history of their own
+    second clusters   running servers that belong to this cluster, but have a history of their own
     setback           the cluster is behind a state in which balsadm has seen it
     silent_callers    servers that take this machine's only member for their peer, and do not respond
 
@@ -27,10 +27,10 @@ from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES, find_missing_members
 from balsad.balsadm.survey.member_search.revision_gaps import with_revision_gaps
-from balsad.balsadm.survey.member_search.rivals import with_rivals
+from balsad.balsadm.survey.member_search.second_clusters import with_second_clusters
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,
@@ -41,7 +41,7 @@ from balsad.balsadm.survey.readings.cluster import (
 from balsad.base.go.errors import reason
 
 
-def initial_facts(sources: Sources) -> Facts:
+def initial_facts(sources: SurveyInputs) -> Facts:
     """Collect the facts that are known before any member is contacted."""
     connection, cluster = sources.session.connection, sources.session.connection.cluster
     obstacle = connection.detected.obstacle if connection.detected else None
@@ -88,7 +88,7 @@ def _describe_repair(journal: Journal) -> OpenRepair:
     )
 
 
-def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: Depth) -> Facts:
+def facts_from_probes(sources: SurveyInputs, members: Sequence[MemberStatus], depth: Depth) -> Facts:
     """Describe the probed members, and look for servers that their list does not explain."""
     session, facts = sources.session, initial_facts(sources)
     if not members:
@@ -103,11 +103,11 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     if facts.has_quorum:
         facts = _with_callers(replace(facts, setback=session.setback), sources)
     if facts.responding:
-        facts = with_rivals(facts, session, asks_former=_should_ask_former_members(depth, members))
+        facts = with_second_clusters(facts, session, asks_former=_should_ask_former_members(depth, members))
     if depth.is_thorough:
         facts = with_revision_gaps(facts, session, members)
     rejects_tokens = any(member.rejects_tokens for member in facts.members)
-    may_lack_data = facts.rivals or facts.setback or facts.silent_callers
+    may_lack_data = facts.second_clusters or facts.setback or facts.silent_callers
     if facts.missing_members or facts.removed_here or may_lack_data or rejects_tokens:
         facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
@@ -121,7 +121,7 @@ def _with_missing_members(facts: Facts, session: ClusterSession, members: Sequen
     return replace(facts, missing_members=missing)
 
 
-def _with_callers(facts: Facts, sources: Sources) -> Facts:
+def _with_callers(facts: Facts, sources: SurveyInputs) -> Facts:
     """A member that balsadm has rebuilt is expected to get calls from those that were left behind."""
     detected = sources.session.connection.detected
     if detected is None or len(facts.members) > 1 or facts.may_be_rebuilt:
@@ -132,7 +132,7 @@ def _with_callers(facts: Facts, sources: Sources) -> Facts:
 
 
 def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) -> bool:
-    """Whether to look for rivals at former addresses. A host that is off would delay every `status`."""
+    """Whether to look for second clusters at former addresses. A host that is off would delay every `status`."""
     is_status_command = depth is Depth.FAILED_HOSTS
     may_follow_manual_fix = len(members) == 1  # a fix such as --force-new-cluster leaves a single member
     return not is_status_command or may_follow_manual_fix
@@ -164,7 +164,7 @@ def _removed_local_member(session: ClusterSession, facts: Facts) -> KnownMember 
     return KnownMember(name=detected.member, peer_urls=detected.peer_urls)
 
 
-def _with_replicas(sources: Sources, facts: Facts) -> Facts:
+def _with_replicas(sources: SurveyInputs, facts: Facts) -> Facts:
     """For a StatefulSet, add its crash loops, and how its pods differ from the members."""
     if (statefulset := sources.session.connection.statefulset) is None:
         return facts

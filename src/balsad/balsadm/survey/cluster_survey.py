@@ -2,7 +2,7 @@
 
     members   the list of any member that responds; else the roster from the hosts, their settings, or the record
     API       each member is probed at its own address
-    rivals    servers of another cluster or history at the endpoints and at former addresses
+    others    servers of another cluster or history at the endpoints and at former addresses
     hosts     visited all at once and under one deadline: only if the API shows a problem, or if `Depth` asks for it
     links     each URL is followed from the hosts that were visited
     waiting   the members that a rebuild has stopped and not added, from the records on the hosts
@@ -26,7 +26,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
-from balsad.balsadm.survey.inputs import Depth, Sources, visiting_hosts
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs, visiting_hosts
 from balsad.balsadm.survey.member_search.silent_cluster import find_members, probe_known
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
@@ -48,7 +48,7 @@ class ClusterSurvey:
 
 
 def take_survey(
-    sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
+    sources: SurveyInputs, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
 ) -> ClusterSurvey:
     """Survey the cluster. `new_addresses` says, by member, where the operator has moved its host.
 
@@ -71,7 +71,7 @@ def take_survey(
 
 
 def survey_members(
-    sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
+    sources: SurveyInputs, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
 ) -> ClusterSurvey:
     """Do what `take_survey` does, except for the copies."""
     session = sources.session
@@ -102,7 +102,7 @@ def survey_members(
     return ClusterSurvey(facts, members, failure, visits)
 
 
-def _with_waiting_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit], depth: Depth) -> Facts:
+def _with_waiting_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], depth: Depth) -> Facts:
     """Read the hosts' records. `status` does so only after a sign of a missing member, so that it stays quick."""
     connection = sources.session.connection
     if connection.statefulset is not None or not facts.members:
@@ -122,13 +122,15 @@ def _may_lack_members(facts: Facts, connection: Connection) -> bool:
     return facts.may_be_rebuilt and max(len(facts.members), len(facts.endpoints)) > len(facts.voters)
 
 
-def _is_worth_a_password(sources: Sources, members: Sequence[MemberStatus], *, all_serve: bool) -> bool:
+def _is_worth_a_password(sources: SurveyInputs, members: Sequence[MemberStatus], *, all_serve: bool) -> bool:
     """Whether there may be a fault. For a healthy cluster, ssh should not prompt."""
     may_have_lost_members = len(members) <= 2  # as after a fix by hand
     return not all_serve or may_have_lost_members or initial_facts(sources).repair is not None
 
 
-def _with_refused_access(sources: Sources, facts: Facts, members: Sequence[MemberStatus], failure: Problem) -> Facts:
+def _with_refused_access(
+    sources: SurveyInputs, facts: Facts, members: Sequence[MemberStatus], failure: Problem
+) -> Facts:
     """Add the refusal of ssh or sudo, if any, because of which the members or their certificates are unknown."""
     # The transport records each refusal during this command, also before the survey.
     refusals = [refusal for _reason, refusal in list(ATTENDANCE.refusals.values())]
@@ -136,7 +138,7 @@ def _with_refused_access(sources: Sources, facts: Facts, members: Sequence[Membe
     return replace(facts, refused_access=blocking_refusal(refusals, members, failure, lacks_tls_files=lacks_tls_files))
 
 
-def probe_facts(sources: Sources) -> tuple[Facts, list[MemberStatus]]:
+def probe_facts(sources: SurveyInputs) -> tuple[Facts, list[MemberStatus]]:
     """Read what `status` reads from the API, and visit no host. Raises Problem without a member list."""
     sources.session.needs_login = False  # a login needs a quorum, and a probe does not
     members = sources.session.probe()

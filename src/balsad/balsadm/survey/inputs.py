@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.configuration.settings import BackupSettings
 
 
-class Sources(Protocol):
+class SurveyInputs(Protocol):
     """The parts of a command that a survey uses. The backup settings are loaded only if a check needs them."""
 
     @property
@@ -29,7 +29,7 @@ class Sources(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class PlainSources:
+class PlainInputs:
     """The sources of a planner, which has no flags. Its backups are those of the cluster file."""
 
     session: ClusterSession
@@ -42,7 +42,7 @@ class PlainSources:
         return BackupSettings(self.session, {})
 
 
-def has_backups(sources: Sources) -> bool:
+def has_backups(sources: SurveyInputs) -> bool:
     """Whether the cluster file or --target says where the backups would be."""
     return sources.session.connection.cluster is not None or bool(sources.backups.overrides.get("target"))
 
@@ -82,7 +82,7 @@ def visiting_hosts(depth: Depth, *, may_prompt: bool = False) -> AbstractContext
     return visiting(depth.deadline_s, uses_ssh=depth.uses_ssh, may_prompt=may_prompt)
 
 
-def announce_visits(sources: Sources, depth: Depth, urls: Sequence[str]) -> None:
+def announce_visits(sources: SurveyInputs, depth: Depth, urls: Sequence[str]) -> None:
     """Say which hosts are awaited. One that is off does not refuse the connection, so the command seems to hang."""
     from balsad.balsadm.hosts.model.host import hostname_of
     from balsad.balsadm.hosts.transport.ssh import ssh_to

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import REFUSED, NoRoom, Problem
+from balsad.balsadm.base.problem import REFUSED, NotEnoughSpace, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
@@ -47,7 +47,7 @@ async def page(visit: Visit) -> Page:
         if plan_id := visit.query.text("plan"):  # another page of the same plan
             return await asyncio.to_thread(preview_page, visit, _require_preview(visit, plan_id), plan_id)
         return await _plan(visit)
-    except NoRoom as problem:
+    except NotEnoughSpace as problem:
         return titled(visit.texts("ui.rollback.refused"), _problem(visit.texts, problem), status=400)
 
 

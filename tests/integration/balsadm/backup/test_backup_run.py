@@ -23,7 +23,7 @@ from balsad.balsadm.backup.restore_points.outcomes import Request
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.verification.verify import drill_backup, fetch
+from balsad.balsadm.backup.verification.verify import fetch, run_restore_test
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.client import Client
 from balsad.server.env.real import real_env
@@ -160,7 +160,7 @@ def test_an_encrypted_backup_needs_its_key(etcd: Member, target: DirectoryTarget
         fetch(archive, backup, [other], str(tmp_path / "db"))
     assert (caught.value.code, caught.value.facts["recipients"]) == (USAGE, recipient)
     assert not (tmp_path / "db").exists()
-    verdict, failures = drill_backup(
+    verdict, failures = run_restore_test(
         archive, backup, [identity], str(tmp_path), expect={}, read_all=False, now=Clock()() + timedelta(hours=1)
     )
     assert (verdict, failures) == (outcome.verdict, [])
@@ -219,7 +219,7 @@ def test_a_compaction_during_a_backup_does_not_fail_its_later_restore_test(
     assert outcome.verdict is not None and outcome.verdict.compacted == last - 5
 
     later = Clock()() + timedelta(hours=1)
-    _, failures = drill_backup(Archive(target), backup, [], str(tmp_path), expect={}, read_all=False, now=later)
+    _, failures = run_restore_test(Archive(target), backup, [], str(tmp_path), expect={}, read_all=False, now=later)
 
     assert failures == []
 

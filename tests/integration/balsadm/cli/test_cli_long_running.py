@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.configuration.spool import Spool
-from balsad.balsadm.backup.members.source import Source
+from balsad.balsadm.backup.members.source import SourceMember
 from balsad.balsadm.cli.app import run
 from balsad.ctl.console import Console
 from balsad.testing import Member
@@ -57,14 +57,14 @@ def backups_in(folder: Path) -> int:
 def test_periodic_backup_survives_a_member_that_exits_before_its_snapshot(
     etcd: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    save, numbers = Source.save, []
+    save, numbers = SourceMember.save, []
 
     def vanish(*args: object) -> str:
-        monkeypatch.setattr(Source, "save", save)
+        monkeypatch.setattr(SourceMember, "save", save)
         etcd.kill()
         return save(*args)
 
-    monkeypatch.setattr(Source, "save", vanish)
+    monkeypatch.setattr(SourceMember, "save", vanish)
     after_first_round(monkeypatch, lambda: (numbers.append((tmp_path / "backup.prom").read_text()), etcd.start()))
     result = balsadm(*EVERY)
 

@@ -86,4 +86,4 @@ def test_new_writes_do_not_make_a_second_divergent_member_a_rival(servers, conte
     facts = with_divergent_members(context, replace(facts, hashes=tuple(hashes)), {})
 
     assert len(revisions) == 2
-    assert (facts.rivals, facts.unread) == ((), ())
+    assert (facts.second_clusters, facts.unread) == ((), ())

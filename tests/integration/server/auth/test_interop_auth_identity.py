@@ -162,7 +162,7 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
         connect(member.address) as plain,
         connect(secure, ca.credentials("u")) as user,
         connect(secure, ca.credentials("root")) as root,
-        connect(secure, ca.credentials("nosuch")) as stranger,
+        connect(secure, ca.credentials("nosuch")) as foreign_server,
         connect(secure, ca.credentials("")) as nameless,
     ):
         for calls in (user, root):
@@ -171,8 +171,8 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
         assert user.outcome("KV/Put", rpc.PutRequest(key=b"b")) == DENIED
         assert user.outcome("Auth/UserList", rpc.AuthUserListRequest()) == DENIED
         assert list(root.outcome("Auth/UserList", rpc.AuthUserListRequest()).users) == ["root", "u"]
-        assert stranger.outcome("KV/Put", PUT) == DENIED
-        assert stranger.outcome("Maintenance/HashKV", rpc.HashKVRequest()) == ("UNKNOWN", "auth: user not found")
+        assert foreign_server.outcome("KV/Put", PUT) == DENIED
+        assert foreign_server.outcome("Maintenance/HashKV", rpc.HashKVRequest()) == ("UNKNOWN", "auth: user not found")
         assert nameless.outcome("KV/Put", PUT) == DENIED
         assert nameless.outcome("Maintenance/HashKV", rpc.HashKVRequest()) == ("UNKNOWN", "auth: user name is empty")
         assert plain.outcome("KV/Put", PUT) == NOBODY

@@ -84,11 +84,11 @@ async def never_joins(one: End, other: End, caplog: pytest.LogCaptureFixture, *t
 def test_a_certificate_of_another_ca_is_refused(
     run: Run, tmp_path: Path, authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    stranger = Authority(tmp_path, "stranger")
+    foreign_server = Authority(tmp_path, "stranger")
 
     async def work() -> None:
         async with (
-            end(1, tmp_path / "a", tls=tls_of(stranger, "one")) as one,
+            end(1, tmp_path / "a", tls=tls_of(foreign_server, "one")) as one,
             end(2, tmp_path / "b", tls=tls_of(authority, "two")) as other,
         ):
             await never_joins(one, other, caplog, "x509: certificate signed by unknown authority")

@@ -64,8 +64,8 @@ def test_client_certificates_are_accepted_or_rejected_as_expected(who: str, tmp_
 def test_only_clients_with_allowed_hostnames_are_accepted(who: str, tmp_path: Path) -> None:
     taken = served(who, tmp_path, "--client-cert-allowed-hostname=one.local,three.local")
 
-    strangers = {"common_name_only", "other_host", "user_of_constrained_ca", "unusual_user_of_constrained_ca"}
-    assert taken == {name: make().as_client and name not in strangers for name, make in KINDS.items()}
+    foreign_servers = {"common_name_only", "other_host", "user_of_constrained_ca", "unusual_user_of_constrained_ca"}
+    assert taken == {name: make().as_client and name not in foreign_servers for name, make in KINDS.items()}
 
 
 # Nothing here makes a name of theirs lead to this machine.

@@ -61,9 +61,9 @@ def rejections(member: Member) -> list[str]:
 @pytest.mark.parametrize("who", subjects())
 def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
-    ca, stranger = Authority(tmp_path), Authority(tmp_path / "other", "stranger")
+    ca, foreign_server = Authority(tmp_path), Authority(tmp_path / "other", "stranger")
     cert, key = ca.issue("server")
-    mine, theirs = ca.issue("mine"), stranger.issue("theirs")
+    mine, theirs = ca.issue("mine"), foreign_server.issue("theirs")
     port = HeldPort()
     url = f"https://127.0.0.1:{port.number}"
     flags = (
@@ -84,7 +84,7 @@ def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
             "tls: failed to verify certificate: x509: certificate signed by unknown authority",
         ),
         (
-            lambda: secure(port.number, trusts=stranger.file, shows=mine),
+            lambda: secure(port.number, trusts=foreign_server.file, shows=mine),
             # Go cannot read the alert that OpenSSL sends then.
             ("remote error: tls: unknown certificate authority", "local error: tls: bad record MAC"),
         ),

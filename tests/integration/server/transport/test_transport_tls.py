@@ -134,8 +134,8 @@ def test_a_client_without_certificate_is_refused_without_affecting_others(
     mutual: Running, authority: Authority, client_pair: tuple[str, str], tmp_path: Path
 ) -> None:
     with handshake(mutual, authority.client_context(client_pair)) as sock:
-        stranger = Authority(tmp_path).issue("client", common_name="alice")
-        for context in (authority.client_context(), authority.client_context(stranger)):
+        foreign_server = Authority(tmp_path).issue("client", common_name="alice")
+        for context in (authority.client_context(), authority.client_context(foreign_server)):
             try:
                 assert ask_http(mutual, context) == b""
             except (ssl.SSLError, ConnectionResetError):

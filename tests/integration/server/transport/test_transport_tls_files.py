@@ -315,8 +315,8 @@ def test_an_unusable_renewal_is_logged_once_and_blocks_no_client(
 @pytest.mark.parametrize("use_uvloop", [True, False])
 def test_a_rejected_client_gets_an_alert(files: Files, use_uvloop: bool, version: ssl.TLSVersion) -> None:
     """Event loops drop what OpenSSL has to say when a handshake fails."""
-    stranger = issue("stranger")
-    files.cert.with_name("stranger.pem").write_bytes(stranger.pem + stranger.key_pem)
+    foreign_server = issue("stranger")
+    files.cert.with_name("stranger.pem").write_bytes(foreign_server.pem + foreign_server.key_pem)
 
     with Running(tls=files.tls(), use_uvloop=use_uvloop) as running:
         for pair, alert in (("", "CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE"), ("stranger.pem", "UNKNOWN_CA")):

@@ -60,8 +60,8 @@ def test_a_plaintext_client_is_served_too(both: Running) -> None:
 def test_a_client_without_a_trusted_certificate_is_not_served(
     both: Running, authority: Authority, tmp_path: Path
 ) -> None:
-    stranger = Authority(tmp_path).issue("client", common_name="alice")
-    for context in (authority.client_context(), authority.client_context(stranger)):
+    foreign_server = Authority(tmp_path).issue("client", common_name="alice")
+    for context in (authority.client_context(), authority.client_context(foreign_server)):
         try:
             assert ask_http(both, context) == b""
         except (ssl.SSLError, ConnectionResetError):

@@ -30,7 +30,7 @@ from balsad.balsadm.backup.full import run
 from balsad.balsadm.backup.members import source
 from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
-from balsad.balsadm.backup.verification import chains, drill, verify
+from balsad.balsadm.backup.verification import chains, restore_test, verify
 from balsad.balsadm.cli.backup import backups
 from balsad.balsadm.cli.backup import verify as verify_command
 from balsad.balsadm.cli.repair import restore
@@ -80,16 +80,16 @@ class _HostTime(datetime):
         return datetime.fromtimestamp(_running.host.now_ms() / 1000, tz)
 
 
-class InProcessDrill:
+class InProcessRestoreTest:
     """The restore test without its child process, whose start would take most of a seed's CPU time."""
 
     def run(
         self, path: str, revision: int, ask_live: Callable[[], Any], expect: Any, **options: Any
-    ) -> drill.DrillResult:
+    ) -> restore_test.RestoreTestResult:
         live = ask_live()
         request = {"path": path, "revision": revision, "expect": expect, "check": "pages", "read_all": False, **options}
         with tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as scratch:
-            return asyncio.run(drill.examine(scratch, lambda: live.compacted if live else 0, **request))
+            return asyncio.run(restore_test.examine(scratch, lambda: live.compacted if live else 0, **request))
 
     def close(self) -> None:
         pass
@@ -102,7 +102,7 @@ def _open_target(url: str, *more: Any, **options: bool) -> Target:
 
 
 def _corrupting(save: Callable[..., str]) -> Callable[..., str]:
-    def save_corrupted(self: source.Source, chosen: Any, path: str, *more: Any) -> str:
+    def save_corrupted(self: source.SourceMember, chosen: Any, path: str, *more: Any) -> str:
         sha256 = save(self, chosen, path, *more)
         if not (value := _running.host.corrupt_value):
             return sha256
@@ -135,10 +135,10 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
             patch.setattr(module, "datetime", _HostTime)
         patch.setattr(backups, "BackupRun", partial(run.BackupRun, clock=partial(_HostTime.now, UTC)))
         patch.setattr(MemberHttp, "clock_offset_ms", clock_offset_ms)
-        patch.setattr(source.Source, "read_v2", lambda *_: None)
-        patch.setattr(source.Source, "save", _corrupting(source.Source.save))
+        patch.setattr(source.SourceMember, "read_v2", lambda *_: None)
+        patch.setattr(source.SourceMember, "save", _corrupting(source.SourceMember.save))
         for module in (run, verify, chains):
-            patch.setattr(module, "Drill", InProcessDrill)
+            patch.setattr(module, "RestoreTest", InProcessRestoreTest)
         for module in (merging, outbox):
             patch.setattr(module, "RUN", MERGE_RUN)
         patch.setattr(sources, "ARCHIVER_WAIT_S", 0)  # No archiver writes to the copy that a check reads.

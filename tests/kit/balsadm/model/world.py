@@ -143,8 +143,8 @@ class World:
 
     def create_clusters(self) -> None:
         for name in NAMES[: self.chance.choice((2, 2, 2, 3))]:
-            is_twin = self.clusters and self.chance.random() < 0.7
-            server = self.server_class(self.directory / name, self.clusters[0].server.peer_url if is_twin else "")
+            is_clone = self.clusters and self.chance.random() < 0.7
+            server = self.server_class(self.directory / name, self.clusters[0].server.peer_url if is_clone else "")
             self.clusters.append(cluster := Cluster(name, server))
             cluster.hosts = [ArchiverHost(self, cluster, number) for number in (1, 2)]
             self.start(cluster, State())

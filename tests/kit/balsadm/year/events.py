@@ -193,7 +193,7 @@ def _begin(site: Site) -> None:
     site.protect(second, *flags, *(["--identity", site.give_key(second)] if site.chance.random() < 0.5 else []))
 
 
-def run_seed(seed: int, directory: Path, events: Sequence[Event] = (), patience_s: float = PATIENCE_S) -> list[str]:
+def run_seed(seed: int, directory: Path, events: Sequence[Event] = (), wait_s: float = PATIENCE_S) -> list[str]:
     """Returns the trace. Raises Violation, with the trace and the guards' logs as a note."""
     (directory := directory / f"year-{seed}").mkdir()
     # TLS and a second target each cost a third of the CPU time.
@@ -201,7 +201,7 @@ def run_seed(seed: int, directory: Path, events: Sequence[Event] = (), patience_
         seed % 4 == 1 or change_certificates in plan(seed),
         seed % 3 == 1 or interrupt_target in plan(seed),
     )
-    site = Site(seed, directory, patience_s, has_tls=has_tls, has_copy=has_copy)
+    site = Site(seed, directory, wait_s, has_tls=has_tls, has_copy=has_copy)
     try:
         _begin(site)
         for event in events or plan(seed):

@@ -39,7 +39,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
-from tests.kit.balsadm.model.hosts import InProcessDrill
+from tests.kit.balsadm.model.hosts import InProcessRestoreTest
 from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
 from tests.kit.waiting import TIMEOUT_S
 
@@ -107,7 +107,7 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
     objects.open_objects = open_bucket
     subcommand.subprocess = SimpleNamespace(run=_run_in_process, TimeoutExpired=subprocess.TimeoutExpired)
     for module in (run, verify, chains):
-        module.Drill = InProcessDrill
+        module.RestoreTest = InProcessRestoreTest
     known = {field.name for field in fields(Timings)}
     archiving.TIMINGS = timings = Timings(**{name: value for name, value in ARCHIVER_TIMINGS.items() if name in known})
     archiving.Timings = lambda **changes: replace(timings, **changes)

@@ -37,9 +37,9 @@ class TlsMember(Member):
 
 
 class Site:
-    def __init__(self, seed: int, directory: Path, patience_s: float, *, has_tls: bool, has_copy: bool) -> None:
+    def __init__(self, seed: int, directory: Path, wait_s: float, *, has_tls: bool, has_copy: bool) -> None:
         self.has_tls = has_tls
-        self.chance, self.directory, self.patience_s = random.Random(seed), directory, patience_s
+        self.chance, self.directory, self.wait_s = random.Random(seed), directory, wait_s
         self.numbers = count(1)
         self.trace: list[str] = []
         self.password, self.secret = "password-0", ""
@@ -99,7 +99,7 @@ class Site:
 
     def wait(self, condition: Callable[[], Any], invariant: str, what: str) -> Any:
         try:
-            return wait_until(condition, timeout_s=self.patience_s, interval_s=0.3)
+            return wait_until(condition, timeout_s=self.wait_s, interval_s=0.3)
         except WaitTimeout:
             raise Violation(invariant, what) from None
 

@@ -34,7 +34,7 @@ from balsad.balsadm.survey.readings.cluster import (
     Unread,
 )
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, SecondCluster
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.sample_builder import SHORT, SLOW
@@ -286,9 +286,11 @@ def test_the_id_of_an_unstarted_member_is_not_taken_for_its_name() -> None:
 
 
 def test_a_server_that_was_first_started_alone_is_reported_with_that_cause() -> None:
-    rival = Rival(name="etcd04", endpoint="https://10.0.0.34:2379", cluster_id="c1", revision=1, is_twin=True)
+    second_cluster = SecondCluster(
+        name="etcd04", endpoint="https://10.0.0.34:2379", cluster_id="c1", revision=1, is_clone=True
+    )
 
-    (finding,) = diagnose(replace(HEALTHY, rivals=(rival,)), ["cluster-mismatch"])
+    (finding,) = diagnose(replace(HEALTHY, second_clusters=(second_cluster,)), ["cluster-mismatch"])
 
     assert "initial-cluster" in Texts("en").finding(finding.id, finding.about, finding.facts)
 

@@ -16,7 +16,7 @@ from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
 COPY = "/var/lib/etcd.bak"
-SOURCE = reports.Source(COPY, [COPY])
+SOURCE = reports.SourceArguments(COPY, [COPY])
 LAYOUT = ObjectLayout(("/registry",))
 UNDO = UndoRange(name=b"/app/", is_prefix=True, before=214, until=215, is_exact=True)
 
@@ -92,8 +92,9 @@ def test_undo(screen):
     plan = ObjectPlan(layout=LAYOUT, objects={}, stranded={claim: owner}, claim_owners={}, unchecked_count=100)
     shown = screen("balsadm k8s undo namespace shop --at 2h")
     shown.show(reports.rollback_report(LAYOUT, missing=keys("/registry/secrets/shop/s", 100), changed=[]))
-    shown.show(reports.existing_report(LAYOUT, [owner], reports.Source("2h")))
-    shown.show(reports.objects_report(plan, reports.Source())).confirm(Note("restore.step-put", {"count": 100}))
+    shown.show(reports.existing_report(LAYOUT, [owner], reports.SourceArguments("2h")))
+    objects = reports.objects_report(plan, reports.SourceArguments())
+    shown.show(objects).confirm(Note("restore.step-put", {"count": 100}))
     outcome = Outcome(replaced=[b"/registry/pods/shop/web-0"])
     shown.show(reports.outcome_report(LAYOUT, outcome, Note("k8s.undone", {"count": 100}))).check()
 

@@ -79,8 +79,8 @@ def former(name, ours, theirs):
 def four_histories():
     data = scenes.shop()
     servers = [former(f"m{at}", data.ours, data.base.fork().create(f"/jobs/{at}-", 3 * at)) for at in (2, 3)]
-    rivals = tuple(replace(RIVAL, name=f"m{at}", endpoint=f"https://10.0.0.{at}:2379") for at in (2, 3))
-    return replace(with_copies(*set_back(data).copies[1:], *servers, states=["up"]), rivals=rivals)
+    second_clusters = tuple(replace(RIVAL, name=f"m{at}", endpoint=f"https://10.0.0.{at}:2379") for at in (2, 3))
+    return replace(with_copies(*set_back(data).copies[1:], *servers, states=["up"]), second_clusters=second_clusters)
 
 
 def emptied():

@@ -16,7 +16,7 @@ from balsad.balsadm.survey.host_visits.installation_search import possible_new_h
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_search.revision_gaps import judge_gap
-from balsad.balsadm.survey.member_search.rival_reports import with_reports
+from balsad.balsadm.survey.member_search.second_cluster_reports import with_reports
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import RecoverMember, Reset
@@ -111,7 +111,7 @@ def test_doctor_begins_with_the_command_of_the_first_situation():
 
 
 def test_a_member_on_which_the_quorum_depends_is_not_replaced_alone():
-    facts = survey("up", "up", "empty", rivals=AHEAD[:1])
+    facts = survey("up", "up", "empty", second_clusters=AHEAD[:1])
 
     assert situations(facts, Answers(source="m2"))[0].action == Reset("m2")
 

@@ -18,7 +18,14 @@ from balsad.balsadm.history.comparing.comparison import compare
 from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.readings.copies import CopyKind
-from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, MisplacedData, Obstacle, Rival
+from balsad.balsadm.survey.readings.host import (
+    DataState,
+    HostAccess,
+    HostEvidence,
+    MisplacedData,
+    Obstacle,
+    SecondCluster,
+)
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
 from balsad.balsadm.survey.table.best_source import ON_OTHER_CONTROL_PLANE
@@ -205,9 +212,9 @@ def test_members_with_shorter_logs_get_no_quorum_of_their_own(states, first):
 def test_a_member_with_revisions_that_the_others_lack_is_offered_first():
     facts = survey("up", "up", "up")
     members = (facts.members[0], replace(facts.members[1], revision=110), facts.members[2])
-    ahead = Rival(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c1", revision=110, is_member=True)
+    ahead = SecondCluster(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c1", revision=110, is_member=True)
     facts = replace(
-        facts, members=members, rivals=(ahead,), copies=(copy(CopyKind.MEMBER, "m2", 110),), recorded_id="c1"
+        facts, members=members, second_clusters=(ahead,), copies=(copy(CopyKind.MEMBER, "m2", 110),), recorded_id="c1"
     )
 
     assert str(situations(facts)[0].command) == "balsadm recover --from m2"
@@ -300,7 +307,7 @@ ANSWERED = [
     (survey("up", "up"), Answers(gone=frozenset({"m3"}), addresses={"m3": "new"}), "member add m3 --host new"),
     (survey("up", "up", "moved"), Answers(addresses={"m3": "10.1.0.9"}), "member move m3 --to 10.1.0.9"),
     (survey("moved"), Answers(addresses={"m1": "10.1.0.9"}), "recover quorum --members m1=https://10.1.0.9:2380"),
-    (survey("up", rivals=(RIVAL,)), Answers(source="m1"), "recover reset --from m1"),
+    (survey("up", second_clusters=(RIVAL,)), Answers(source="m1"), "recover reset --from m1"),
     (survey("up", "up", "ahead"), Answers(source="m1"), "recover member m3"),
     (survey("empty"), Answers(source="/backup.db"), "restore /backup.db"),
 ]
@@ -351,7 +358,7 @@ def test_a_wrong_owner_is_corrected_before_the_chosen_history_is_installed():
 
 
 def test_no_merge_is_advised_beside_a_second_cluster():
-    first, *_ = situations(survey("up", copies=(FORKED,), rivals=(RIVAL,)), Answers())
+    first, *_ = situations(survey("up", copies=(FORKED,), second_clusters=(RIVAL,)), Answers())
 
     assert (first.id, str(first.command)) == (SituationId.TWO_HISTORIES, "balsadm recover --from /saved.db")
 

@@ -80,7 +80,7 @@ def test_a_failed_reading_never_gives_a_clean_result_or_another_repair_that_disc
 
 
 def test_compared_keys_decide_if_a_compaction_has_made_a_hash_unreadable():
-    facts = survey("up", "up", "up", rivals=AHEAD[:1], copies=(copy_of(CopyKind.MEMBER, "m1", 110),))
+    facts = survey("up", "up", "up", second_clusters=AHEAD[:1], copies=(copy_of(CopyKind.MEMBER, "m1", 110),))
 
     assert (
         str(situations(without_hashes(facts, ["m1"], Unknown("compacted")))[0].command) == "balsadm recover --from m1"

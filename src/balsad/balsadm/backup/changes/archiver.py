@@ -124,7 +124,7 @@ class Archiver:
         """The anchor of `_timeline`, if this archiver has just started it."""
         self._timeline_started_s = -_TIMELINE_PAUSE_S_MAX
         self._timeline_pause_s = 0.0
-        self._rival: tuple[str, Problem] | None = None
+        self._second_cluster: tuple[str, Problem] | None = None
         """A timeline that was seen to be another cluster's. It stays that while its archiver restarts."""
         self._needs_backup = threading.Event()
         """The last segments may be encrypted for a replaced key."""
@@ -363,8 +363,8 @@ class Archiver:
 
     def _may_compete(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
         """Raises Problem if the timeline is another cluster's. Returns False if the catalog must be read again."""
-        if self._rival is not None and self._rival[0] == current.timeline.id:
-            raise self._rival[1]
+        if self._second_cluster is not None and self._second_cluster[0] == current.timeline.id:
+            raise self._second_cluster[1]
         newest = timelines.newest_anchor(store, current)
         why = attempt.loop.run(find_break(attempt.member, current, newest, None, self._timings.request_s))
         if why is None or why.reason not in DIVERGED:
@@ -374,7 +374,7 @@ class Archiver:
             refuse_live_history(target, attempt.catalog, current, attempt.cluster, sleep=self._stop.wait)
         except HistoryInUse as problem:
             if is_elsewhere(current, attempt.cluster):
-                self._rival = current.timeline.id, problem
+                self._second_cluster = current.timeline.id, problem
             raise
         return not (self._stop.is_set() or timelines.has_newer_timeline(target, attempt.catalog))
 

@@ -28,7 +28,7 @@ from balsad.base.go.errors import reason
 from balsad.base.small_files import parse_json, read_small_file
 
 _FILES: Final = ("run.json", "parts.jsonl", "snapshot.db")
-DRILL: Final = "drill-"
+RESTORE_TEST_PREFIX: Final = "drill-"
 
 
 class Spool:
@@ -143,5 +143,5 @@ class Spool:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(os.path.join(self.directory, name))
         for name in os.listdir(self.directory):
-            if name.startswith(DRILL):  # of a restore test that was killed, too
+            if name.startswith(RESTORE_TEST_PREFIX):  # of a restore test that was killed, too
                 shutil.rmtree(os.path.join(self.directory, name), ignore_errors=True)

@@ -11,7 +11,7 @@ from balsad.balsadm.backup.formats.segment import Moment
 
 STEP_MS: Final = 500
 """A larger change of the wall clock is a step; smaller corrections are followed at once."""
-PATIENCE_MS: Final = 30_000
+CLOCK_STEP_DELAY_MS: Final = 30_000
 """How long a step must persist before it is followed: a wrong setting is often corrected soon."""
 OFFSET_ERROR_MS: Final = 2000
 TIME_TOLERANCE_MS: Final = 1000
@@ -23,7 +23,7 @@ CLOCK_TOLERANCE_MS: Final = 5000
 class SteadyClock:
     """Milliseconds since 1970, measured by the monotonic clock since the first reading.
 
-    wall clock steps   for PATIENCE_MS   then
+    wall clock steps   for CLOCK_STEP_DELAY_MS   then
     +3 h and back      ignored           ignored
     +3 h and stays     ignored           follows the wall clock
     """
@@ -42,7 +42,7 @@ class SteadyClock:
             self._doubt_ms = 0
         elif not self._doubt_ms:
             self._doubt_ms = monotonic_ms
-        elif monotonic_ms - self._doubt_ms > PATIENCE_MS:
+        elif monotonic_ms - self._doubt_ms > CLOCK_STEP_DELAY_MS:
             self._offset_ms = offset
             self._doubt_ms = 0
         return monotonic_ms + self._offset_ms

@@ -33,12 +33,12 @@ from balsad.balsadm.backup.formats.observations import AuthState
 from balsad.balsadm.backup.formats.packing import AGE, Packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.full.placement import Placement
-from balsad.balsadm.backup.members.source import LiveHash, Source
+from balsad.balsadm.backup.members.source import LiveHash, SourceMember
 from balsad.balsadm.backup.members.v2_reading import V2UnreadableError
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups
 from balsad.balsadm.backup.targets import read_record
-from balsad.balsadm.backup.verification.drill import NO_CHECKSUM, Check, Drill, DrillResult
 from balsad.balsadm.backup.verification.pruning import remove_expired_backups
+from balsad.balsadm.backup.verification.restore_test import NO_CHECKSUM, Check, RestoreTest, RestoreTestResult
 from balsad.balsadm.backup.verification.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.ahead import THREADS, in_order
 from balsad.balsadm.base.disk_space import require_space
@@ -98,7 +98,7 @@ class BackupOutcome:
     made_by: OtherRunner | None = None
     sent: int = 0
     """Parts that were not there yet."""
-    verdict: DrillResult | None = None
+    verdict: RestoreTestResult | None = None
     live: LiveHash | None = None
     failures: Failures = field(default_factory=list)
     """Why it failed verification."""
@@ -174,7 +174,7 @@ class BackupRun:
 
     def __init__(
         self,
-        source: Source,
+        source: SourceMember,
         archive: Archive,
         spool: Spool,
         options: Options,
@@ -214,20 +214,22 @@ class BackupRun:
                 held = claim_result
             else:
                 held, draft = resumed
-            drill = Drill() if self._options.prove else None
+            restore_test = RestoreTest() if self._options.prove else None
             try:
                 with renewing(target, held, self._clock):
                     if resumed is None:
                         draft = self._take_snapshot(held, placement)
-                    manifest = self._make(draft, drill, placement, self._file_check(is_resumed=resumed is not None))
+                    manifest = self._make(
+                        draft, restore_test, placement, self._file_check(is_resumed=resumed is not None)
+                    )
             except BaseException:
                 if spool.unfinished() is None:  # no later run can resume it: another runner may try at once
                     with suppress(Problem):
                         target.delete([held.name])
                 raise
             finally:
-                if drill is not None:
-                    drill.close()
+                if restore_test is not None:
+                    restore_test.close()
             spool.clear()
             spool.mark_used()
         self._prune(manifest)
@@ -315,15 +317,15 @@ class BackupRun:
             return "pages"
         return "none" if self._is_readable and not is_resumed else "checksum"
 
-    def _make(self, draft: Manifest, drill: Drill | None, placement: Placement, check: Check) -> Manifest:
+    def _make(self, draft: Manifest, restore_test: RestoreTest | None, placement: Placement, check: Check) -> Manifest:
         """Upload and test the snapshot, then write the manifest."""
         begin = time.monotonic()
         options, outcome = self._options, self._outcome
         draft = self._add_v2_keys(draft)
         with ThreadPoolExecutor(1) as pool:  # also waits for the parts if the restore test fails
             sending = pool.submit(copy_context().run, self._send_parts, draft)
-            if drill is not None:
-                outcome.verdict = self._drill(drill, draft, check)
+            if restore_test is not None:
+                outcome.verdict = self._restore_test(restore_test, draft, check)
         try:
             manifest = replace(draft, parts=tuple(sending.result()))
         except BackupAltered as problem:
@@ -373,7 +375,7 @@ class BackupRun:
         self._archive.write(manifests.v2_part_name(draft.name), data)
         return replace(draft, v2=_size_and_hash(data), v2_index=tree.listed_index)
 
-    def _drill(self, drill: Drill, draft: Manifest, check: Check) -> DrillResult:
+    def _restore_test(self, restore_test: RestoreTest, draft: Manifest, check: Check) -> RestoreTestResult:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""
         member = draft.member.name
 
@@ -383,7 +385,9 @@ class BackupRun:
 
         try:
             path, expect = self._spool.snapshot, self._options.expect
-            return drill.run(path, draft.revision, ask_live, expect, check=check, read_all=self._options.read_all)
+            return restore_test.run(
+                path, draft.revision, ask_live, expect, check=check, read_all=self._options.read_all
+            )
         except Problem as problem:
             self._spool.clear()
             if isinstance(problem, SystemFailure):
@@ -440,7 +444,7 @@ class BackupRun:
         self._archive.write(f"{backup}/{CONTENTS}", data)
         return _size_and_hash(data)
 
-    def _consult_majority(self, manifest: Manifest, verdict: DrillResult) -> None:
+    def _consult_majority(self, manifest: Manifest, verdict: RestoreTestResult) -> None:
         """Find out which member is corrupt. Raises _OutvotedError if another one must supply the snapshot."""
         member, live = manifest.member.name, self._outcome.live
         if live is None or live.member == member:

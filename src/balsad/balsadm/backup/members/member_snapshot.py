@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable
 from typing import Final
 
-from balsad.balsadm.backup.members.source import Source
+from balsad.balsadm.backup.members.source import SourceMember
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import persist
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -35,7 +35,7 @@ def save_snapshot(
                 real_env().disk.begin_write(file.fileno(), started, received - started)
                 started = received
 
-        Source(cluster.client, cluster.loop, cluster.timeout_s).save(member, part, receive_piece)
+        SourceMember(cluster.client, cluster.loop, cluster.timeout_s).save(member, part, receive_piece)
     persist(part)
     os.rename(part, path)
     persist(path)

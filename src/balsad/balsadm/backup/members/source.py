@@ -59,7 +59,7 @@ def majority_of(hashes: Sequence[LiveHash], voters: int) -> list[LiveHash]:
     return []
 
 
-class Source:
+class SourceMember:
     """A cluster that is backed up. All calls raise Problem, or RequestError for what etcd itself refuses."""
 
     def __init__(

@@ -90,8 +90,12 @@ def counterpart(stored: StoredTimeline, history: ClusterHistory, other: ClusterH
         if later.timeline.started_ms <= earlier.last_time_ms:
             return theirs
         # `backup run` starts the timelines of the two targets one after the other.
-        is_twin = (earlier.label, earlier.timeline.reason) == (later.label, later.timeline.reason)
-        if is_twin and earlier.reached <= later.timeline.start_revision and not _has_other_keys(earlier, later):
+        is_same_timeline = (earlier.label, earlier.timeline.reason) == (later.label, later.timeline.reason)
+        if (
+            is_same_timeline
+            and earlier.reached <= later.timeline.start_revision
+            and not _has_other_keys(earlier, later)
+        ):
             return theirs
     return None
 

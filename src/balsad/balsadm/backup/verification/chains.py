@@ -26,8 +26,8 @@ from balsad.balsadm.backup.catalog.segment_store import (
     SegmentKeyError,
 )
 from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
-from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.backup.verification.restore import OtherHistoryError, build
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.backup.verification.verify import verified_hash
 
 
@@ -111,8 +111,8 @@ def _compare(
     except OtherHistoryError:
         verdict.equal = False
     else:
-        with closing(Drill()) as drill:
-            verdict.equal = drill.run(path, chain.revision, lambda: expected, {}).equals(expected)
+        with closing(RestoreTest()) as restore_test:
+            verdict.equal = restore_test.run(path, chain.revision, lambda: expected, {}).equals(expected)
     if verdict.equal is False:
         fields = {"first": verdict.first, "last": verdict.last, "before": chain.base.name, "name": backup.name}
         verdict.failures.append(("changes-differ", fields))

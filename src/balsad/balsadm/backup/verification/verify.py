@@ -12,7 +12,7 @@ from typing import Any, Final
 from balsad.balsadm.backup.catalog.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
 from balsad.balsadm.backup.members.source import LiveHash
 from balsad.balsadm.backup.targets import read_record
-from balsad.balsadm.backup.verification.drill import Drill, DrillResult
+from balsad.balsadm.backup.verification.restore_test import RestoreTest, RestoreTestResult
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import TargetReadOnly, os_errors_as
 from balsad.balsadm.output.progress import stage
@@ -35,7 +35,7 @@ def fetch(
         raise
 
 
-def drill_backup(
+def run_restore_test(
     archive: Archive,
     backup: Backup,
     identities: Sequence[Any],
@@ -45,7 +45,7 @@ def drill_backup(
     read_all: bool,
     now: datetime,
     on_read_only: Callable[[], None] | None = None,
-) -> tuple[DrillResult, Failures]:
+) -> tuple[RestoreTestResult, Failures]:
     """Restore a backup in `scratch`, compare it with what it was when it was made, and store the result.
 
     With `on_read_only`, a target that does not accept the result is no error.
@@ -58,8 +58,8 @@ def drill_backup(
     if manifest.v2 is not None:
         archive.read_v2(backup, identities)
     recorded = verified_hash(archive, backup)
-    with closing(Drill()) as drill:
-        verdict = drill.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)
+    with closing(RestoreTest()) as restore_test:
+        verdict = restore_test.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)
     failures: Failures = []
     if manifest.keys not in (None, verdict.keys) or (recorded is not None and verdict.equals(recorded) is False):
         failures.append(("backup-changed", {"name": backup.name}))
@@ -99,7 +99,13 @@ def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
 
 
 def record_verdict(
-    archive: Archive, name: str, verdict: DrillResult, live: LiveHash | None, how: str, at: datetime, failures: Failures
+    archive: Archive,
+    name: str,
+    verdict: RestoreTestResult,
+    live: LiveHash | None,
+    how: str,
+    at: datetime,
+    failures: Failures,
 ) -> None:
     """Store the result of a restore test. Prefixes with fewer keys than expected are added to `failures`."""
     for prefix, (count, wanted) in verdict.missing.items():

@@ -26,7 +26,7 @@ from balsad.balsadm.backup.formats.packing import AGE, make_packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, addresses_of
 from balsad.balsadm.backup.full.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
 from balsad.balsadm.backup.members.member_http import MemberHttp
-from balsad.balsadm.backup.members.source import Source
+from balsad.balsadm.backup.members.source import SourceMember
 from balsad.balsadm.backup.protection.health import assess, cluster_revision, revision_after_listing
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
@@ -104,7 +104,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
     try:
         check_new_target(context.output, archive, spool)
         tls, login = page_tls(session.connection), login_of(session.connection, session.console)
-        source = Source(session.client, session.loop, session.timeout_s, tls, login)
+        source = SourceMember(session.client, session.loop, session.timeout_s, tls, login)
         options = _options(context, once_per_s)
         has_own_key = options.recipients != context.backups.named_recipients()
         if must_be_own or (

@@ -11,7 +11,7 @@ from balsad.balsadm.backup.catalog.archive import LATEST
 from balsad.balsadm.backup.catalog.listing import list_needed
 from balsad.balsadm.backup.formats.manifest import format_time
 from balsad.balsadm.backup.full.run import read_revisions
-from balsad.balsadm.backup.verification.drill import Drill
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, NotASnapshot, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -90,8 +90,8 @@ def _test_restore(context: Context, name: str) -> None:
         v2_count = len(read_v2(data_dir).key_set().entries) if data_dir else 0
         revision = read_revisions(path, name)[0]
         try:
-            with closing(Drill()) as drill:
-                verdict = drill.run(link, revision, lambda: None, expect, read_all=context.flags.on("read-all"))
+            with closing(RestoreTest()) as restore_test:
+                verdict = restore_test.run(link, revision, lambda: None, expect, read_all=context.flags.on("read-all"))
         except Problem as problem:
             problem.facts |= {field: name for field, value in problem.facts.items() if value == link}
             raise

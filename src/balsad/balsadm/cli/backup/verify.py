@@ -14,7 +14,7 @@ from balsad.balsadm.backup.catalog.model import ClusterHistory
 from balsad.balsadm.backup.configuration.selection import find_backup, load_history, require_response
 from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
-from balsad.balsadm.backup.verification.verify import drill_backup
+from balsad.balsadm.backup.verification.verify import run_restore_test
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, BackupMissing, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -60,10 +60,10 @@ def _verify_backup(context: Context, name: str) -> None:
         return
     identities = context.backups.identities()
     archive.check_contents(backup)
-    is_drill = context.flags.on("restore-test") or context.flags.on("read-all")
-    context.output.result.update(name=backup.name, drilled=is_drill, parts=len(backup.manifest.parts))
-    if is_drill:
-        _drill(context, archive, backup, identities)
+    is_restore_test = context.flags.on("restore-test") or context.flags.on("read-all")
+    context.output.result.update(name=backup.name, drilled=is_restore_test, parts=len(backup.manifest.parts))
+    if is_restore_test:
+        _restore_test(context, archive, backup, identities)
     else:
         with context.output.progress("restore.progress", backup.manifest.file.size) as meter:
             archive.read(backup, identities, None, meter.advance)
@@ -73,19 +73,19 @@ def _verify_backup(context: Context, name: str) -> None:
             context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)
     verify_segments(context, archive, stored)
     if name == "latest":
-        if is_drill or history.damaged_files:  # The verdict or a repair may have changed the catalog.
+        if is_restore_test or history.damaged_files:  # The verdict or a repair may have changed the catalog.
             history, _ = find_backup(context.backups, archive, name)
         verify_latest(context, archive, history, backup)
         if not context.output.code:
             _report_lost_backups(context, history, backup)
 
 
-def _drill(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
+def _restore_test(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
     expect = context.backups.table.get("expect", {})
     read_all, now = context.flags.on("read-all"), datetime.now(UTC)
     warn = partial(context.output.find, "verification-not-stored", about=backup.name, url=archive.target.url)
     with scratch_dir(os.environ, "drills") as scratch:
-        verdict, failures = drill_backup(
+        verdict, failures = run_restore_test(
             archive, backup, identities, scratch, expect=expect, read_all=read_all, now=now, on_read_only=warn
         )
     context.output.result["keys"] = verdict.keys

@@ -73,10 +73,10 @@ class Screen:
         else:
             # The summary yields to one row of each table.
             summary, heading = view.summary(), view.heading()
-            room = max(1, height - len(heading) - 2 * len(tables))
-            lines = [*summary[:room], *heading]
-            if len(summary) > room:
-                lines[room - 1] = Line(lines[room - 1].text + " ...", lines[room - 1].color)
+            row_count = max(1, height - len(heading) - 2 * len(tables))
+            lines = [*summary[:row_count], *heading]
+            if len(summary) > row_count:
+                lines[row_count - 1] = Line(lines[row_count - 1].text + " ...", lines[row_count - 1].color)
         counts = _share_rows(tables, height - len(lines) - len(tables))
         for table, count in zip(tables, counts, strict=True):
             lines += self._table(view, table, count)
@@ -101,11 +101,13 @@ class Screen:
         return f"[{first + 1}-{first + count}/{total}]" if count < total else ""
 
 
-def _share_rows(tables: list[Table], room: int) -> list[int]:
+def _share_rows(tables: list[Table], row_count: int) -> list[int]:
     """One row each, then all rows of the first table, the members, then the others alternately."""
     counts = [1] * len(tables)
-    counts[0] = max(1, min(len(tables[0].rows), room - len(tables) + 1))
-    while sum(counts) < room and (short := [at for at, table in enumerate(tables) if counts[at] < len(table.rows)]):
+    counts[0] = max(1, min(len(tables[0].rows), row_count - len(tables) + 1))
+    while sum(counts) < row_count and (
+        short := [at for at, table in enumerate(tables) if counts[at] < len(table.rows)]
+    ):
         counts[min(short, key=counts.__getitem__)] += 1
     return counts
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.keys.write_reports import Source, rollback_report
+from balsad.balsadm.cli.keys.write_reports import SourceArguments, rollback_report
 from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_at
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
 from balsad.balsadm.history.kubernetes.objects import before_deletion, is_being_deleted
@@ -72,7 +72,7 @@ def _advise_earlier_version(context: Context, name: bytes, old: State) -> bool:
     return True
 
 
-def put_back(context: Context, selection: Rollback, source: Source, txn_ops: int = TXN_OPS) -> None:
+def put_back(context: Context, selection: Rollback, source: SourceArguments, txn_ops: int = TXN_OPS) -> None:
     """Show what differs from an old state, ask, and write it. Raises Done, Problem."""
     session, output, old = context.session, context.output, selection.old
     keys = plan_old_keys(context, selection, txn_ops)

@@ -26,7 +26,7 @@ _EXAMPLES_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class SourceArguments:
     """How another command selects the same old state."""
 
     point: str = ""
@@ -123,7 +123,7 @@ def _lacking(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> list[Item
     return [Note("objects.lacks", {"name": label(layout, key), "other": label(layout, stranded[key])}) for key in keys]
 
 
-def objects_report(plan: ObjectPlan, source: Source) -> Report:
+def objects_report(plan: ObjectPlan, source: SourceArguments) -> Report:
     """What the rules for Kubernetes' objects change about a plan."""
     layout = plan.layout
     cost: list[Item] = []
@@ -139,7 +139,7 @@ def objects_report(plan: ObjectPlan, source: Source) -> Report:
     return Report(cost=cost, next_steps=_steps(Note("objects.with-owners", {}), commands))
 
 
-def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: Source) -> list[NextCommand]:
+def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: SourceArguments) -> list[NextCommand]:
     if not source.point or not layout.roots:
         return []
     commands = describe_objects(layout.roots[0], set(keys), ()).commands(source.point).get("objects.missing", [])
@@ -217,7 +217,7 @@ def rollback_report(
     )
 
 
-def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source) -> Report:
+def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: SourceArguments) -> Report:
     """The objects that `k8s undo` skips, because the cluster has another version."""
     if not keys:
         return Report()
@@ -228,7 +228,7 @@ def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source)
     )
 
 
-def dependents_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source) -> Report:
+def dependents_report(layout: ObjectLayout, keys: Sequence[bytes], source: SourceArguments) -> Report:
     """The objects that Kubernetes has deleted with the resources of a definition, and that `k8s undo` leaves out."""
     condition = Note("objects.dependents", {"count": len(keys), "keys": _examples(layout, keys)})
     return Report(next_steps=_steps(condition, _undo_commands(layout, keys, source)))
@@ -237,7 +237,7 @@ def dependents_report(layout: ObjectLayout, keys: Sequence[bytes], source: Sourc
 # ---- restore --merge
 
 
-def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Report:
+def merge_report(layout: ObjectLayout, plan: MergePlan, source: SourceArguments) -> Report:
     cost = _counted("merge.estimated", layout, plan.estimated)
     if any(map(layout.directory, plan.guards)):
         cost.append(Note("merge.mix", {}))
@@ -262,7 +262,7 @@ def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Repor
     return Report(situation=_writes(layout, plan.missing, plan.changed), cost=cost, next_steps=next_steps)
 
 
-def _restore_absent(keys: Sequence[bytes], source: Source) -> list[NextStep]:
+def _restore_absent(keys: Sequence[bytes], source: SourceArguments) -> list[NextStep]:
     """One command for each group. A single key is named: the prefix /jobs/5 would also set /jobs/50 back."""
     named: list[NextCommand] = []
     prefixes = []

@@ -11,7 +11,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import PARTLY, Problem
 from balsad.balsadm.base.redaction import redact_passwords
 from balsad.balsadm.cli.keys.write_reports import (
-    Source,
+    SourceArguments,
     cut_off_report,
     leases_report,
     objects_report,
@@ -29,11 +29,11 @@ from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.texts import Note
 
 
-def source_at(context: Context, point: str, *restore_args: str) -> Source:
-    return Source(point, restore_args, context.given("timeline", "target", "target-option", "identity"))
+def source_at(context: Context, point: str, *restore_args: str) -> SourceArguments:
+    return SourceArguments(point, restore_args, context.given("timeline", "target", "target-option", "identity"))
 
 
-def source_of_restore(context: Context) -> Source:
+def source_of_restore(context: Context) -> SourceArguments:
     """The source that the command line of `restore` selects."""
     at = context.given("at")
     return source_at(context, context.args[0] if context.args and not at else "", *context.args, *at)
@@ -55,7 +55,7 @@ def plan_old_keys(context: Context, selection: Selection, txn_ops: int = TXN_OPS
     return session.call(OldKeys.plan(session.client, selection, options, read_quota))
 
 
-def show_checks(context: Context, keys: OldKeys, source: Source) -> None:
+def show_checks(context: Context, keys: OldKeys, source: SourceArguments) -> None:
     """Add to the plan what the checks have left out, and what they warn of."""
     output = context.output
     output.result.update(leased=keys.leased_count, owners_unchecked=keys.objects.unchecked_count, written=0)

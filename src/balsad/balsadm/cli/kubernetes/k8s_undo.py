@@ -9,7 +9,7 @@ from itertools import groupby
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, NotPermitted, Problem
 from balsad.balsadm.cli.keys.write_reports import (
-    Source,
+    SourceArguments,
     dependents_report,
     existing_report,
     rollback_report,
@@ -56,7 +56,7 @@ def undo(context: Context) -> None:
         require_one_cluster(context)
         context.output.result["copy"] = context.args[0]
         layout = ObjectLayout((str(copy.facts.get("root", root_of(context))),))
-        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), layout, Source())
+        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), layout, SourceArguments())
         return
     when = context.flags.text("at") or _before_deletion(context)
     if not when:
@@ -93,7 +93,9 @@ def _before_deletion(context: Context) -> str:
     return ""
 
 
-def _restore_objects(context: Context, old: State, keys: Sequence[bytes], layout: ObjectLayout, source: Source) -> None:
+def _restore_objects(
+    context: Context, old: State, keys: Sequence[bytes], layout: ObjectLayout, source: SourceArguments
+) -> None:
     """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
     checked = context.session.call(verified(old))
     if not keys:
@@ -109,7 +111,7 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], layout
     show_with_commands(context, existing_report(layout, selection.existing, source))
     record_changed(context, "there-again", selection.existing)
     has_namespace = any(layout.directory(key) == ParentKind.NAMESPACE for key in keys)
-    show_checks(context, plan, Source() if has_namespace else source)  # the advice would be this command
+    show_checks(context, plan, SourceArguments() if has_namespace else source)  # the advice would be this command
     if plan.objects.is_partial:
         output.code = PARTLY
     if not plan.count:

@@ -99,7 +99,7 @@ def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tu
     session.connection = connection = _choose_connection(context, name)
     context.announce_cluster()
     try:
-        session.call(reach(session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s))
+        session.call(reach(session.client, connection.command_timeout_s, wait_s=connection.dial_timeout_s))
         listed = session.call(session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s))
     except Problem as problem:
         if not may_be_down or problem.code == USAGE or not (found := _find_on_hosts(context)).members:

@@ -4,7 +4,7 @@
 The fields `state` and `variant` of a finding select its wording in texts/, and the others fill in its placeholders.
 
 A *copy* is any place with the cluster's data: a member, a backup, an old data dir. It is *missed* if it may have writes
-that the serving cluster lacks. A *rival* is a server that runs with another history of that data.
+that the serving cluster lacks. A *second cluster* is a server that runs with another history of that data.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
 
 def data_elsewhere(facts: Facts) -> Iterator[Finding]:
     """Report the best copy with writes that the serving cluster lacks. A member's data has other findings."""
-    if not facts.has_quorum or facts.rivals:  # `no-leader` or `cluster-mismatch` advises on the copies
+    if not facts.has_quorum or facts.second_clusters:  # `no-leader` or `cluster-mismatch` advises on the copies
         return
     current = next((copy for copy in facts.copies if copy.relation is Relation.CURRENT), None)
     missed = ranked(copy for copy in facts.copies if copy.needs_decision and copy.kind is not CopyKind.MEMBER)
@@ -88,7 +88,7 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
 
 def went_back(facts: Facts) -> Iterator[Finding]:
     """Report that the cluster is behind balsadm's record of it, unless a copy shows what it lacks."""
-    if facts.setback is not None and not facts.rivals and not facts.has_missed_copies:
+    if facts.setback is not None and not facts.second_clusters and not facts.has_missed_copies:
         fields = asdict(facts.setback)
         yield Finding(id="went-back", about=facts.title, remedy="", facts={"state": fields.pop("unit"), **fields})
 
@@ -104,7 +104,7 @@ def caller_silent(facts: Facts) -> Iterator[Finding]:
 
 def members_missing(facts: Facts) -> Iterator[Finding]:
     """Report servers that are set up for the cluster but not listed, unless their data needs a choice first."""
-    if facts.missing_members is not None and not facts.rivals and not facts.has_missed_copies:
+    if facts.missing_members is not None and not facts.second_clusters and not facts.has_missed_copies:
         yield _with_rejoin_command(facts, facts.missing_members)
     if facts.removed_here is not None:  # this machine's member has data, but is not listed
         yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})

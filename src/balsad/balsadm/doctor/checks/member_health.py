@@ -79,8 +79,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
         return {"variant": "empty", "path": member.host.data_dir}
     if member.health is Health.LAGGING and not member.responds:
         return {"variant": "starting"}
-    if member.stranger is not None:  # another server responds at its address
-        return {"variant": "stranger", "name": member.stranger.name}
+    if member.foreign_server is not None:  # another server responds at its address
+        return {"variant": "stranger", "name": member.foreign_server.name}
     if member.health is Health.UNSTARTED and member.host.is_running:
         return {"variant": "running"}
     if member.health is Health.DOWN and not member.client_urls:

@@ -62,30 +62,43 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
 def _servers_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report servers at members' addresses that have another cluster ID or history.
 
-    A *stranger* responds at a member's address, but is not that member. A *rival* runs with another history of this
-    cluster's data. Only the first rival is reported, because one choice between the histories resolves all.
+    A *foreign server* responds at a member's address, but is not that member. A *second cluster* runs with another
+    history of this cluster's data. Only one second cluster is reported, because one choice between the histories
+    resolves all.
     """
-    rivals = {rival.name for rival in facts.rivals}
+    second_clusters = {second_cluster.name for second_cluster in facts.second_clusters}
     for member in facts.responding:
-        if member.cluster_id != expected_id and member.name not in rivals:
+        if member.cluster_id != expected_id and member.name not in second_clusters:
             fields = {"found": member.cluster_id, "wanted": expected_id, **host_fields(member)}
             yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
-    strangers = {member.name: member.stranger for member in facts.members if member.stranger is not None}
-    for name, stranger in strangers.items():
-        if stranger.name not in rivals:
-            fields = {"state": "stranger", "name": stranger.name, "found": stranger.cluster_id, "wanted": expected_id}
+    foreign_servers = {
+        member.name: member.foreign_server for member in facts.members if member.foreign_server is not None
+    }
+    for name, foreign_server in foreign_servers.items():
+        if foreign_server.name not in second_clusters:
+            fields = {
+                "state": "stranger",
+                "name": foreign_server.name,
+                "found": foreign_server.cluster_id,
+                "wanted": expected_id,
+            }
             yield Finding(id="cluster-mismatch", about=name, severity="error", remedy="", facts=fields)
-    for rival in facts.rivals[:1]:
-        state = "ahead" if rival.is_member else "rival"
-        fields = {"state": state, "found": rival.cluster_id, "wanted": expected_id, "endpoint": rival.endpoint}
-        if rival.is_twin:
+    for second_cluster in facts.second_clusters[:1]:
+        state = "ahead" if second_cluster.is_member else "rival"
+        fields = {
+            "state": state,
+            "found": second_cluster.cluster_id,
+            "wanted": expected_id,
+            "endpoint": second_cluster.endpoint,
+        }
+        if second_cluster.is_clone:
             fields["variant"] = "started-alone"
-        yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
+        yield Finding(id="cluster-mismatch", about=second_cluster.name, severity="error", remedy="", facts=fields)
 
 
 def _endpoints_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report endpoints that belong to no member. The list of endpoints is then wrong, not the cluster."""
-    reported_ids = {member.stranger.cluster_id for member in facts.members if member.stranger is not None}
+    reported_ids = {member.foreign_server.cluster_id for member in facts.members if member.foreign_server is not None}
     client_urls = [url for member in facts.members for url in member.client_urls]
     for endpoint, id in facts.foreign_endpoints.items():
         if id == expected_id or id in reported_ids:
@@ -100,7 +113,7 @@ def _endpoints_of_other_clusters(facts: Facts, expected_id: str | None) -> Itera
 
 def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report that the members agree on another cluster ID than the one in the cluster file."""
-    if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.rivals:
+    if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.second_clusters:
         fields = {"found": expected_id, "wanted": facts.recorded_id, "state": "recorded"}
         remedy: Advice = MembershipEdit(f'id = "{expected_id}"')
         otherwise: Advice = ""

@@ -98,9 +98,9 @@ class _Comparison:
         puts, end = self._puts, self._applied
         misses: list[_Miss] = []
         unbounded: list[_Miss] = []
-        strangers = 0
+        foreign_servers = 0
         for row, stored in _newest_rows(self._view):
-            if not end or strangers > _MISSES_MAX:
+            if not end or foreign_servers > _MISSES_MAX:
                 break
             if not stored.version:  # a deletion, or the empty row of a raised revision
                 continue
@@ -116,11 +116,11 @@ class _Comparison:
                     miss = _Miss(row, key, own, end, self._matches)
                     misses.append(miss)
                     unbounded.append(miss)
-                    strangers += similar < 0 or not self._has_succeeded(puts[similar])
+                    foreign_servers += similar < 0 or not self._has_succeeded(puts[similar])
                     continue
             while unbounded:
                 unbounded.pop().start = position + 1
-            end, strangers = position, 0
+            end, foreign_servers = position, 0
             self._matches += 1
         return misses
 

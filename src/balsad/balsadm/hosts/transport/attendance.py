@@ -22,7 +22,7 @@ class Terminal(Protocol):
 
     def log(self, text: str) -> None: ...
 
-    def make_room(self) -> None: ...
+    def clear_status_line(self) -> None: ...
 
 
 class Attendance:
@@ -105,7 +105,7 @@ class Attendance:
         """One block at a time has the terminal."""
         with self._terminal:
             if self.output is not None:
-                self.output.make_room()
+                self.output.clear_status_line()
             self._prompting_since = time.monotonic()
             try:
                 yield

@@ -372,8 +372,8 @@ class Renewal(RollingOperation[RenewalPlan]):
             if cluster.memberships(cluster.client.endpoints):
                 return False
             # A timeout may only mean that the member is busy, whereas a rejected certificate stays rejected.
-            patience_s = 0 if cluster.credentials_problem() else min(TIMING.settle_s, self.plan.timeout_s / 3)
-            if healthy_since is not None and time.monotonic() - healthy_since >= patience_s:
+            wait_s = 0 if cluster.credentials_problem() else min(TIMING.settle_s, self.plan.timeout_s / 3)
+            if healthy_since is not None and time.monotonic() - healthy_since >= wait_s:
                 return True
             results = on_all(checks, HealthCheck.passes)
             if all(results):

@@ -84,7 +84,7 @@ class ClusterLock:
             self._renewers.append(_Renewer(self._lease.renew))
 
     def take_hosts(self, hosts: Sequence[MemberHost], *, is_required: bool = False) -> None:
-        """Unless `is_required`, skip hosts that fail or have no data dir. In order, so one of two rivals wins."""
+        """Unless `is_required`, skip hosts that fail or have no data dir. In order, so one of two operations wins."""
         for host in sorted(hosts, key=lambda host: host.name):
             lock, place = HostLock(host, self._owner, self._predecessor), (host.ssh, host.data_dir)
             try:

@@ -23,7 +23,7 @@ from typing import ClassVar, Final, TypeVar
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.backup.members.source import LiveHash
-from balsad.balsadm.backup.verification.drill import Drill
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
@@ -205,8 +205,8 @@ class RollingOperation(Operation[P]):
 
         revision = min(source.revision, leader.revision)
         live = leader_hash()
-        with closing(Drill()) as drill:
-            verdict = drill.run(path, revision if live else 0, lambda: live, {})
+        with closing(RestoreTest()) as restore_test:
+            verdict = restore_test.run(path, revision if live else 0, lambda: live, {})
         # At the compacted revision itself, etcd reports the hash from before the compaction.
         if live is not None and live.compacted < revision and verdict.equals(live) is False:
             raise self.fail(Problem("other-keys", member=source.name, leader=leader.name, revision=revision))

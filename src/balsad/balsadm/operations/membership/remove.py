@@ -36,7 +36,7 @@ from balsad.balsadm.operations.membership.change import (
 )
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.cluster_survey import take_survey
-from balsad.balsadm.survey.inputs import Depth, PlainSources
+from balsad.balsadm.survey.inputs import Depth, PlainInputs
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note
@@ -85,7 +85,7 @@ def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone
 def _refuse_forgotten(session: ClusterSession, output: Reporter, member: MemberStatus) -> None:
     """Members that have restarted empty list the one that still has the data as never started."""
     with output.muted():
-        facts = take_survey(PlainSources(session, output), Depth.ALL_HOSTS).facts
+        facts = take_survey(PlainInputs(session, output), Depth.ALL_HOSTS).facts
     for copy in facts.copies:
         if copy.needs_decision and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)

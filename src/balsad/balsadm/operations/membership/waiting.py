@@ -17,7 +17,7 @@ from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.cluster_survey import survey_members
 from balsad.balsadm.survey.copies.leads import initial_members
-from balsad.balsadm.survey.inputs import Depth, PlainSources
+from balsad.balsadm.survey.inputs import Depth, PlainInputs
 from balsad.balsadm.survey.member_search.waiting_members import read_server
 
 
@@ -40,7 +40,7 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
     if any(name in (status.member.name, f"{status.member.ID:x}") for status in session.probe()):
         return None
     with output.muted():
-        survey = survey_members(PlainSources(session, output), Depth.ALL_HOSTS)
+        survey = survey_members(PlainInputs(session, output), Depth.ALL_HOSTS)
     facts, installations = survey.facts, [visit.installation for visit in survey.visits.values()]
     waiting = {member.name: member for member in facts.unfinished_rebuild.waiting} if facts.unfinished_rebuild else {}
     stopped = (*waiting.values(), facts.retired_here)

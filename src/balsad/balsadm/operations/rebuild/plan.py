@@ -97,7 +97,7 @@ class ClusterPlan:
     db_id: str = ""
     """Identifies the new db file, which the `founding_hosts` get (see `staging.identify`)."""
     patched_key_count: int | None = None
-    """The number of its keys, if the survivor's host makes it from its own file (patched_survivor.py)."""
+    """The number of its keys, if the survivor's host makes it from its own file (quick_rebuild.py)."""
     written_cluster_id: str = field(default="", metadata={STORED_AS: "made_id"})
     """The cluster ID that is written in the new data."""
     revision: int = 0
@@ -131,6 +131,11 @@ class ClusterPlan:
     def has_new_db(self) -> bool:
         """Whether the source has made the db file that all members get."""
         return bool(self.db_id)
+
+    @property
+    def is_quick(self) -> bool:
+        """Whether the survivor's host makes the new db. Only that kind of source counts its keys."""
+        return self.patched_key_count is not None
 
     def without_new_db(self) -> ClusterPlan:
         """Mark the new data as outdated, so that APPLY and MAKE make it again."""

@@ -1,7 +1,7 @@
 """The disk space of a defragmentation, which writes a copy of the data that is in use beside the db file.
 
 `recover space` needs only the API. A member whose host cannot be examined is named, and defragmented unchecked.
-Its planner calls `compacted_bytes` and `check_disks`; the operation calls `require_room` again before each member.
+Its planner calls `compacted_bytes` and `check_disks`; the operation calls `require_space` again before each member.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def compacted_bytes(path: str, shares: Sequence[Share], revision: int) -> int:
 def check_disks(
     session: ClusterSession, output: Reporter, voters: Sequence[MemberStatus], copy_bytes: int
 ) -> tuple[MemberHost, ...]:
-    """Apply `require_room` to each voter's disk, and return the hosts that could be examined. Raises Problem."""
+    """Apply `require_space` to each voter's disk, and return the hosts that could be examined. Raises Problem."""
     with without_prompts():
         disks = on_all(voters, lambda voter: _examine_disk(session, voter))
     hosts, unchecked = [], []
@@ -60,7 +60,7 @@ def check_disks(
         if disk is None:
             unchecked.append(voter)
         else:
-            require_room(voter, disk.host, disk.free_bytes, copy_bytes)
+            require_space(voter, disk.host, disk.free_bytes, copy_bytes)
             hosts.append(disk.host)
     if unchecked:
         needed = humanize_bytes(max(_needed_bytes(voter, copy_bytes) for voter in unchecked))
@@ -84,7 +84,7 @@ def _examine_disk(session: ClusterSession, voter: MemberStatus) -> _Disk | None:
     return None if free_bytes is None else _Disk(host, free_bytes)
 
 
-def require_room(voter: MemberStatus, host: MemberHost, free_bytes: int, copy_bytes: int) -> None:
+def require_space(voter: MemberStatus, host: MemberHost, free_bytes: int, copy_bytes: int) -> None:
     """Raise Problem unless the copy fits. `copy_bytes` is the result of `compacted_bytes`, or NOT_COMPACTED."""
     if free_bytes < (needed := _needed_bytes(voter, copy_bytes)):
         sizes = {"needed": humanize_bytes(needed), "free": humanize_bytes(free_bytes)}

@@ -31,7 +31,7 @@ from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
-from balsad.balsadm.operations.space.disk import require_room
+from balsad.balsadm.operations.space.disk import require_space
 from balsad.balsadm.operations.space.plan import SpaceGoal, SpacePlan, voters_to_defragment
 from balsad.balsadm.output.report import NextStep
 from balsad.balsadm.output.reporter import Reporter
@@ -160,7 +160,7 @@ class FreeSpace(Operation[SpacePlan]):
             self._remove_copies(host)
             with suppress(HostUnreachable, FilesInUse):  # the plan has checked it
                 if (free_bytes := available_bytes(host)) is not None:
-                    require_room(voter, host, free_bytes, self.plan.copy_bytes)
+                    require_space(voter, host, free_bytes, self.plan.copy_bytes)
         transfer_leadership(self.cluster, voter.name)
         try:
             with durable_defragmentation(host):

@@ -35,7 +35,7 @@ from balsad.balsadm.survey.member_files.histories import is_prefix
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.readings.host import Rival
+from balsad.balsadm.survey.readings.host import SecondCluster
 from balsad.balsadm.survey.table.case import names_of
 from balsad.balsadm.survey.table.copy_order import is_leftover, ranked
 from balsad.balsadm.survey.table.sources import needs_new_cluster
@@ -91,19 +91,19 @@ class Comparer:
                     return _with_result_of(later.copy, read.copy)
         return self._relate_by_keys(read.copy, search.or_unknown(lambda: reading.read_keys(read)), screening)
 
-    def compare_rival(self, rival: Rival) -> DataCopy:
+    def compare_second_cluster(self, second_cluster: SecondCluster) -> DataCopy:
         """Compare a running server that has another history or hash than the cluster, and so needs no screen."""
         search = self.search
-        kind = CopyKind.MEMBER if rival.name in names_of(search.facts.members) else CopyKind.UNLISTED
-        copy, position = DataCopy(kind=kind, name=rival.name), DataPosition(name=rival.name)
-        host = search.hosts.get(rival.name)
+        kind = CopyKind.MEMBER if second_cluster.name in names_of(search.facts.members) else CopyKind.UNLISTED
+        copy, position = DataCopy(kind=kind, name=second_cluster.name), DataPosition(name=second_cluster.name)
+        host = search.hosts.get(second_cluster.name)
         if (read := self._files_of(copy)) is not None:
             copy, position, host = read.copy, read.position, read.host
-        search.sources.output.status("copy.compares", name=rival.name)
-        keys = search.or_unknown(lambda: read_server_keys(search, rival.endpoint, None, has_quorum=False))
+        search.sources.output.status("copy.compares", name=second_cluster.name)
+        keys = search.or_unknown(lambda: read_server_keys(search, second_cluster.endpoint, None, has_quorum=False))
         if isinstance(keys, Unknown) and host is not None:  # another cluster may have other users
             keys = search.or_unknown(lambda: reading.read_keys(ReadCopy(copy, host, position)))
-        copy = replace(copy, revision=rival.revision, is_running=True)
+        copy = replace(copy, revision=second_cluster.revision, is_running=True)
         return self._relate_by_keys(copy, keys, Screening(position=position, serves_apart=True))
 
     def relate_backup(self, backup: BackupCopy) -> DataCopy:

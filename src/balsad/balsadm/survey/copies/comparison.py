@@ -7,7 +7,7 @@ snapshot or a backup. Each is compared with the *current* data: the serving memb
     full search   otherwise: finds all copies, then reads the current data, then compares them
 
 `search` collects the copies that were read, and the notes for the report about what was left out.
-A *rival* is a running server with another history than the cluster.
+A *second cluster* is a running server with another history than the cluster.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.inputs import Sources
-from balsad.balsadm.survey.member_search.revision_gaps import as_rival
+from balsad.balsadm.survey.inputs import SurveyInputs
+from balsad.balsadm.survey.member_search.revision_gaps import as_second_cluster
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.readings.host import Rival
+from balsad.balsadm.survey.readings.host import SecondCluster
 from balsad.balsadm.survey.table.copy_order import has_old_data
 from balsad.balsadm.survey.table.member_condition import Condition
 
@@ -41,7 +41,7 @@ _SAFETY_COPY_AGE_S: Final = 3600
 """How long before a restore a snapshot may have been saved to count as the data that the restore has replaced."""
 
 
-def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, uses_ssh: bool) -> Facts:
+def with_copies(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], *, uses_ssh: bool) -> Facts:
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
@@ -65,7 +65,7 @@ def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
     search.read_other_copies()
     with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):  # transfers need a longer timeout
         backups = _list_backups(search)
-        has_anything_to_read = any((search.hosts, search.found, backups, search.facts.rivals))
+        has_anything_to_read = any((search.hosts, search.found, backups, search.facts.second_clusters))
         if not has_anything_to_read:
             return _facts_with(search, copies=[], discarded={})
         if search.packed:
@@ -88,10 +88,10 @@ def _facts_with(search: CopySearch, copies: Sequence[DataCopy], discarded: dict[
 
 
 def _is_usual_outage(search: CopySearch) -> bool:
-    """Whether a member has failed in a cluster that has a quorum and no rival."""
+    """Whether a member has failed in a cluster that has a quorum and no second cluster."""
     facts = search.facts
     has_failed_member = len(search.case.having(Condition.SERVING)) < len(facts.members)
-    return facts.has_quorum and has_failed_member and not facts.rivals
+    return facts.has_quorum and has_failed_member and not facts.second_clusters
 
 
 def _may_lack_writes(search: CopySearch, current: Current) -> bool:
@@ -115,7 +115,11 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
         return [replace(copy, is_settled=copy.mark in given_up and not copy.is_server) for copy, _keys in salvaged]
 
     comparer = Comparer(search, current)
-    copies = [comparer.compare_rival(rival) for rival in search.facts.rivals if rival.name != current.copy.name]
+    copies = [
+        comparer.compare_second_cluster(second_cluster)
+        for second_cluster in search.facts.second_clusters
+        if second_cluster.name != current.copy.name
+    ]
     done = {current.copy.name, *(copy.name for copy in copies)}
     copies += comparer.relate_files([read for read in search.found if read.copy.name not in done])
     copies += map(comparer.relate_backup, backups)
@@ -177,24 +181,29 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
 # ---- a second entry point, for `doctor` after it has compared the members' hashes
 
 
-def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    """Compare the members whose hashes differ. One that has keys of its own is a rival, and is not simply replaced."""
+def with_divergent_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+    """Compare the members whose hashes differ. One that has keys of its own is a second cluster, and is not simply
+    replaced."""
     if any(copy.relation is Relation.CURRENT and copy.name in facts.divergent for copy in facts.copies):
         facts = with_copies(sources, facts, visits, uses_ssh=True)  # they were compared with the wrong side
     search = CopySearch(sources, facts, visits)
-    rival_names = {rival.name for rival in facts.rivals}
-    for member in (member for member in facts.divergent_members if member.name not in rival_names):
+    second_cluster_names = {second_cluster.name for second_cluster in facts.second_clusters}
+    for member in (member for member in facts.divergent_members if member.name not in second_cluster_names):
         # A `Current` keeps its keys. These members still get new writes, which an earlier reading would lack.
         if (current := Current.find(search)) is None:
             break
-        rival = as_rival(member)
-        facts = with_compared_member(facts, rival, Comparer(search, current).compare_rival(rival))
-        if facts.rivals and not any(copy.relation is Relation.CURRENT for copy in facts.copies):  # after a quick check
+        second_cluster = as_second_cluster(member)
+        facts = with_compared_member(
+            facts, second_cluster, Comparer(search, current).compare_second_cluster(second_cluster)
+        )
+        if facts.second_clusters and not any(
+            copy.relation is Relation.CURRENT for copy in facts.copies
+        ):  # after a quick check
             facts = replace(facts, copies=(current.copy, *facts.copies))
     return facts
 
 
-def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
+def with_compared_member(facts: Facts, second_cluster: SecondCluster, copy: DataCopy) -> Facts:
     """Record that a divergent member has keys of its own, or that this is unknown."""
     if copy.unknown is not None:  # the plan that replaces it tries the comparison again
         unread = Unread(source="copies", about=copy.name, reason=copy.unknown.reason, is_fault=False)
@@ -202,4 +211,4 @@ def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
     if not copy.own_keys:
         return facts
     others = (other for other in facts.copies if other.name != copy.name)
-    return replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
+    return replace(facts, second_clusters=(*facts.second_clusters, second_cluster), copies=(*others, copy))

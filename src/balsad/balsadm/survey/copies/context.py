@@ -21,7 +21,7 @@ from balsad.balsadm.hosts.transport.machine import HostSkipped
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.inputs import Sources, has_backups
+from balsad.balsadm.survey.inputs import SurveyInputs, has_backups
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -33,7 +33,7 @@ T = TypeVar("T")
 class SearchContext:
     """Shared by the threads that read the hosts. They only add to `unread` and to the cache of origins."""
 
-    def __init__(self, sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
+    def __init__(self, sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
         self.sources, self.session, self.facts = sources, sources.session, facts
         self.case = Case(facts, Answers())
         self.has_backups = has_backups(sources)

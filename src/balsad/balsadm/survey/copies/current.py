@@ -162,7 +162,7 @@ class _ServingMember(Current):
 def _hosts_with(search: CopySearch, current: DataCopy) -> list[MemberHost]:
     """List the hosts of the members that have the current data."""
     names = {current.name, *names_of(search.case.having(Condition.SERVING))}
-    names -= {rival.name for rival in search.facts.rivals}
+    names -= {second_cluster.name for second_cluster in search.facts.second_clusters}
     return [host for name, host in sorted(search.hosts.items()) if name in names]
 
 
@@ -195,7 +195,7 @@ def _read_current_data(
 def choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:
     """Choose a serving member that agrees with the others, if possible one whose host can be read; or else files."""
     facts = search.facts
-    others = {rival.name for rival in facts.rivals}.union(facts.divergent)
+    others = {second_cluster.name for second_cluster in facts.second_clusters}.union(facts.divergent)
     serving = [member for member in facts.voters if member.health is Health.HEALTHY and member.name not in others]
     if serving or facts.has_quorum:
         return max(serving, key=lambda member: member.name in search.hosts, default=None)

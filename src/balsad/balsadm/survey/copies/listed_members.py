@@ -57,7 +57,7 @@ def competing_members(context: SearchContext) -> list[MemberFacts]:
 
     These are the ones that run in another cluster and, without a quorum, all intact ones.
     """
-    names = {rival.name for rival in context.facts.rivals if not rival.is_member}
+    names = {second_cluster.name for second_cluster in context.facts.second_clusters if not second_cluster.is_member}
     if not context.facts.has_quorum:
         names.update(names_of(context.case.having(*INTACT)))
     names.intersection_update(context.hosts)

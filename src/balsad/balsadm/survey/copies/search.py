@@ -29,7 +29,7 @@ from balsad.balsadm.survey.copies.listed_members import competing_members, read_
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead, with_unlisted
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
 _RECORDS_MAX: Final = 3
@@ -37,7 +37,7 @@ _RECORDS_MAX: Final = 3
 
 
 class CopySearch(SearchContext):
-    def __init__(self, sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
+    def __init__(self, sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
         super().__init__(sources, facts, visits)
         self.found: list[ReadCopy] = []
 

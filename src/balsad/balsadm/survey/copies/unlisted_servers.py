@@ -30,7 +30,7 @@ from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.positions import read_positions
-from balsad.balsadm.survey.member_search.rivals import with_rivals
+from balsad.balsadm.survey.member_search.second_clusters import with_second_clusters
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.table.case import names_of
@@ -135,5 +135,5 @@ def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Fa
 
     running = [member.client_urls[0] for member in installed if member.client_urls]
     if running and facts.responding:
-        return with_rivals(facts, context.session, asks_former=True, related=running)
+        return with_second_clusters(facts, context.session, asks_former=True, related=running)
     return facts

@@ -24,7 +24,7 @@ from balsad.balsadm.survey.host_visits.cross_checks import with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
 from balsad.balsadm.survey.host_visits.installation_search import addresses_in_settings
-from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
@@ -33,7 +33,7 @@ from balsad.balsadm.survey.readings.cluster import (
 
 
 def visit_hosts(
-    sources: Sources,
+    sources: SurveyInputs,
     facts: Facts,
     statuses: Sequence[MemberStatus],
     depth: Depth,
@@ -126,8 +126,8 @@ def _visit(
     host_name = _recorded_name(session, replace(member, name=member.id)) if is_misnamed else name
     settings = session.connection.host_settings(host_name)
     new_address = new_addresses.get(name)
-    # Rivals are servers that should be members of this cluster, but have a history of their own.
-    is_one_of_several_clusters = len(facts.members) == 1 and bool(facts.rivals)
+    # Second clusters are servers that should be members of this cluster, but have a history of their own.
+    is_one_of_several_clusters = len(facts.members) == 1 and bool(facts.second_clusters)
     if new_address:
         settings["ssh"] = new_address if "@" in new_address else ssh_to(new_address)
     elif is_one_of_several_clusters and member.responds and "ssh" not in settings:

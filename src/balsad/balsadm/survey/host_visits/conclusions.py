@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, Unread
-from balsad.balsadm.survey.readings.host import HostAccess, Stranger
+from balsad.balsadm.survey.readings.host import ForeignServer, HostAccess
 
 
 def with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
@@ -41,7 +41,7 @@ def _with_visit(member: MemberFacts, visit: Visit | None) -> MemberFacts:
         return replace(member, health=Health.STOPPED)  # the probes have only assumed that it runs
     if member.health is Health.UNSTARTED and host.is_running and host.other_cluster_id is not None:
         # The server that should have joined runs with the data of another cluster.
-        return replace(member, stranger=Stranger(name=host.installed_name, cluster_id=host.other_cluster_id))
+        return replace(member, foreign_server=ForeignServer(name=host.installed_name, cluster_id=host.other_cluster_id))
     return member
 
 

@@ -11,13 +11,13 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import (
     MemberFacts,
 )
 
 
-def with_skipped_entries(sources: Sources, member: MemberFacts, visit: Visit) -> Visit:
+def with_skipped_entries(sources: SurveyInputs, member: MemberFacts, visit: Visit) -> Visit:
     """Mark a serving member whose db file is ahead of its log.
 
     etcd starts a new log beside an old db file if its WAL was deleted. It then serves reads, and applies nothing.

@@ -85,8 +85,8 @@ def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Insta
     with suppress(Problem):  # the caller reports the problem of `unmatched`
         for installed in find_installed(unmatched.host, with_containers=False):
             server = installed.server
-            is_meant = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
-            if is_meant and not installed.is_running and server.data_dir and (server.unit or server.manifest):
+            is_intended = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
+            if is_intended and not installed.is_running and server.data_dir and (server.unit or server.manifest):
                 service = server.unit or unmatched.host.service
                 host = replace(unmatched.host, data_dir=server.data_dir, service=service, manifest=server.manifest)
                 return Installation(host=host, next_start=server)

@@ -29,7 +29,7 @@ from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
 from balsad.balsadm.survey.links.nodes import Node, port_of, read_nodes, shares_network, tcp_urls
@@ -43,7 +43,9 @@ _OF_CLIENT_URLS: Final = (Cause.CLIENT_URL_UNSERVED, Cause.CLIENT_URL_COPIED)
 _OF_FIRST_START: Final = (Cause.FIRST_START, Cause.OTHER_PEER_URL, Cause.NOT_ADDED)
 
 
-def with_broken_links(sources: Sources, facts: Facts, visits: Mapping[str, Visit], answered: Collection[str]) -> Facts:
+def with_broken_links(
+    sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], answered: Collection[str]
+) -> Facts:
     """`answered` are the members that the operator has declared lost or moved: their old URLs no longer matter."""
     if sources.session.connection.statefulset is not None:  # its settings and its network are Kubernetes' matter
         return facts
@@ -154,7 +156,7 @@ def _host_of(server: EtcdServer, host: MemberHost) -> MemberHost:
     return replace(host, data_dir=server.data_dir, service=service, manifest=server.manifest, is_certain=is_certain)
 
 
-def _with_local_server(sources: Sources, nodes: Sequence[Node]) -> list[Node]:
+def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Node]:
     """Add the server through which the cluster was found, if it is new and no visit has reached it."""
     detected = sources.session.connection.detected
     if detected is None or detected.has_data or any(node.host is not None and not node.host.ssh for node in nodes):

@@ -7,7 +7,7 @@ higher revision than a linearizable read returns afterwards.
 `api_facts.py` calls it for `doctor` and `recover`. With the revisions of n1, n2 and n3, after n3 was read again:
 
     100, 100, 90    a quorum has the writes, so n3 needs a repair: `Facts.behind`
-    100, 90, 90     only n1 has them, so the operator must choose: n1 is added to `Facts.rivals`
+    100, 90, 90     only n1 has them, so the operator must choose: n1 is added to `Facts.second_clusters`
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from balsad.balsadm.survey.readings.cluster import (
     Unread,
 )
 from balsad.balsadm.survey.readings.host import (
-    Rival,
+    SecondCluster,
 )
 
 
@@ -52,11 +52,11 @@ def judge_gap(facts: Facts, name: str, revision: int) -> Facts:
         # The cluster has the writes, so only this member needs a repair.
         divergence = Divergence(other=voters_ahead[0].name, revision=revision, is_outvoted=True)
         return replace(facts, behind={name: divergence})
-    return replace(facts, rivals=(*facts.rivals, *map(as_rival, ahead)))
+    return replace(facts, second_clusters=(*facts.second_clusters, *map(as_second_cluster, ahead)))
 
 
-def as_rival(member: MemberFacts) -> Rival:
-    return Rival(
+def as_second_cluster(member: MemberFacts) -> SecondCluster:
+    return SecondCluster(
         name=member.name,
         endpoint=member.endpoint,
         cluster_id=member.cluster_id,

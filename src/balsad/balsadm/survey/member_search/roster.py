@@ -116,7 +116,7 @@ def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
     return Roster(
         membership=replace(membership, members=members),
         responses=evidence.responses,
-        strays=find_strays(evidence, membership, tied_id),
+        strays=find_unlisted_members(evidence, membership, tied_id),
         unreadable=list(evidence.unreadable.items()),
         tied_id=tied_id,
         in_use=[data.host for data in evidence.data if data.is_silent_pod],
@@ -198,7 +198,7 @@ def _merged(*, preferred: Sequence[KnownMember], others: Sequence[KnownMember]) 
 #   has data of a cluster that is tied with ours   n1 and n2 each have a cluster of one, and either may be meant
 
 
-def find_strays(evidence: RosterEvidence, membership: Membership, tied_cluster_id: str) -> list[KnownMember]:
+def find_unlisted_members(evidence: RosterEvidence, membership: Membership, tied_cluster_id: str) -> list[KnownMember]:
     """List the strays beside the members in `membership`. `tied_cluster_id` is empty if there is no tie."""
     servers = _responding_for_other_clusters(evidence, membership.cluster_id)
     for data in evidence.data:

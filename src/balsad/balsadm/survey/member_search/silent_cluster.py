@@ -17,14 +17,14 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus, probe_members
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
 from balsad.balsadm.survey.readings.cluster import (
     address,
 )
 from balsad.client.messages import Member
 
 
-def find_members(sources: Sources, depth: Depth, gone: Collection[str] = ()) -> Membership:
+def find_members(sources: SurveyInputs, depth: Depth, gone: Collection[str] = ()) -> Membership:
     """Take the members from their files, else from the record, else from their settings. There may be none."""
     session = sources.session
     recorded = session.recorded[-1] if session.recorded else Membership()
@@ -100,7 +100,7 @@ def _as_list_entry(member: KnownMember, substitute_id: int = 0) -> Member:
     )
 
 
-def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
+def recorded_members(sources: SurveyInputs, error: str) -> list[MemberStatus]:
     """List the recorded members, each with this error in place of a status. The web UI starts with them."""
     if not sources.session.recorded:
         return []

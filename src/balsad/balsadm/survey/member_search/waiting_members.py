@@ -30,7 +30,7 @@ from balsad.balsadm.hosts.repair_lock import LockState
 from balsad.balsadm.hosts.retirement import HostRecords, read_records
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import HostSkipped, on_all
-from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
@@ -85,7 +85,9 @@ def read_cluster_record(
     return None if rebuild is None else SettledRecord(revision=rebuild.revision, rebuild=rebuild)
 
 
-def with_waiting_members(sources: Sources, facts: Facts, visited: Mapping[str, Installation], depth: Depth) -> Facts:
+def with_waiting_members(
+    sources: SurveyInputs, facts: Facts, visited: Mapping[str, Installation], depth: Depth
+) -> Facts:
     """Add the unfinished rebuild, this machine's retired server, and an operation that runs on another machine."""
     session = sources.session
     own = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
@@ -118,7 +120,7 @@ def _cluster_id(facts: Facts) -> str:
 
 
 def _with_unfinished(
-    sources: Sources,
+    sources: SurveyInputs,
     facts: Facts,
     record: RebuildRecord,
     listed: Sequence[ServerRecords],
@@ -193,7 +195,7 @@ def _has_control_plane(installation: Installation) -> bool:
     return False
 
 
-def _running_operation(sources: Sources, servers: Sequence[ServerRecords], depth: Depth) -> OpenRepair | None:
+def _running_operation(sources: SurveyInputs, servers: Sequence[ServerRecords], depth: Depth) -> OpenRepair | None:
     """Read the lock of one host: an operation takes those of all. A thorough survey waits to see it renewed."""
     hosts = [server.installation.host for server in servers if server.records.rebuild is not None]
     limit_s = _MISSED_RENEWALS * TIMING.renew_s
@@ -236,7 +238,7 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
     return [own for own in servers if own.peer_urls and not any(is_same_server(own, member) for member in members)]
 
 
-def _with_local_server(sources: Sources, facts: Facts, own: Sequence[ServerRecords]) -> Facts:
+def _with_local_server(sources: SurveyInputs, facts: Facts, own: Sequence[ServerRecords]) -> Facts:
     """Name a retired server of this machine for which no rebuild waits. Without a quorum, the list may be outdated."""
     for server in own:
         name, retirement = server.member.name, server.records.retirement

@@ -28,11 +28,11 @@ from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD, DataCopy
 from balsad.balsadm.survey.readings.host import (
     EMPTY_REVISION,
     DataState,
+    ForeignServer,
     HostAccess,
     HostEvidence,
     Obstacle,
-    Rival,
-    Stranger,
+    SecondCluster,
 )
 from balsad.balsadm.survey.readings.rebuild import RetiredServer, UnfinishedRebuild
 
@@ -67,7 +67,7 @@ class MemberFacts:
     is_zombie: bool = False
     """Whether it was removed from the cluster and is listed again."""
     host: HostEvidence = field(default_factory=HostEvidence)
-    stranger: Stranger | None = None
+    foreign_server: ForeignServer | None = None
     """The server of another cluster that runs in its place, if it has never joined."""
     crashes: int = 0
     """How often it was restarted, if it is in a crash loop."""
@@ -271,7 +271,7 @@ class Facts:
     members: tuple[MemberFacts, ...] = ()
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
-    rivals: tuple[Rival, ...] = ()
+    second_clusters: tuple[SecondCluster, ...] = ()
     """Running servers with a history of their own, as after --force-new-cluster."""
     copies: tuple[DataCopy, ...] = ()
     """The places with this cluster's data: members, backups, snapshots and old data directories."""

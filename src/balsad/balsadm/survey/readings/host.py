@@ -1,7 +1,7 @@
 """What a member's host shows about it, as plain values. `host_visits` gathers them.
 
 The defaults mean "not observed": `is_running` is also False for a host that was not visited. Test `access` first.
-`Stranger` and `Rival` describe other servers at the members' addresses, as `member_search` finds them.
+`ForeignServer` and `SecondCluster` describe other servers at the members' addresses, as `member_search` finds them.
 """
 
 from __future__ import annotations
@@ -242,7 +242,7 @@ class HostEvidence:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Stranger:
+class ForeignServer:
     """A server of another cluster that runs at the address of a member without a name."""
 
     name: str
@@ -250,7 +250,7 @@ class Stranger:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rival:
+class SecondCluster:
     """A running server that belongs to this cluster by its address or its settings, but has a history of its own."""
 
     name: str
@@ -261,7 +261,7 @@ class Rival:
     """True if it follows our leader, with extra writes in its db file. False if it serves a second cluster."""
     is_apart: bool = False
     """Whether only the settings on the hosts connect it with this cluster's members."""
-    is_twin: bool = False
+    is_clone: bool = False
     """Whether it has the same IDs as a member, because both were created alone with etcd's default peer URL."""
     listed_peer_url: str | None = None
     """The peer URL of the member without a name at whose address it runs; None if there is no such member."""

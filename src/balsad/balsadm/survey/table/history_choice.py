@@ -13,7 +13,7 @@ Only the operator knows which history the applications need, so the rule has an 
 If the members are only stopped, and no file is better than their data, the rule waits until they have been started.
 
 In the resulting `Situation`, `command` is that advice, `otherwise` the alternative, and `variant` selects the text.
-A rival is a running server with a history of its own, such as a member restarted with --force-new-cluster.
+A second cluster is a running server with a history of its own, such as a member restarted with --force-new-cluster.
 `history_sides.py` determines the two sides, and `history_repair.py` the action.
 """
 
@@ -134,7 +134,7 @@ def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> Next
 
 
 def _has_second_cluster(facts: Facts) -> bool:
-    return any(not rival.is_member for rival in facts.rivals)
+    return any(not second_cluster.is_member for second_cluster in facts.second_clusters)
 
 
 def _is_one_replaceable_member(facts: Facts, others: Sequence[DataCopy]) -> bool:
@@ -193,8 +193,10 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
 
 
 def _is_second_cluster_at_our_address(facts: Facts, copy: DataCopy) -> bool:
-    is_second_cluster = any(rival.name == copy.name and not rival.is_member for rival in facts.rivals)
-    return is_second_cluster and copy.name in names_of(facts.members)  # a rival is named after the member there
+    is_second_cluster = any(
+        second_cluster.name == copy.name and not second_cluster.is_member for second_cluster in facts.second_clusters
+    )
+    return is_second_cluster and copy.name in names_of(facts.members)  # it is named after the member there
 
 
 def _is_intended_cluster(facts: Facts, ours: DataCopy) -> bool:
@@ -209,13 +211,17 @@ def _prerequisites(case: Case, action: RecoveryAction) -> Iterator[Situation]:
     if not isinstance(action, Rebuild):  # a rebuild removes that setting itself
         yield from members.forcing_new_cluster(case)
     elif action.members:  # the rebuild is limited to these servers
-        yield from _unexamined_rivals(case, action)
+        yield from _unexamined_second_clusters(case, action)
 
 
-def _unexamined_rivals(case: Case, rebuild: Rebuild) -> Iterator[Situation]:
-    """Ask for access to a rival whose settings were not read. The rebuild would leave it serving."""
+def _unexamined_second_clusters(case: Case, rebuild: Rebuild) -> Iterator[Situation]:
+    """Ask for access to a second cluster whose settings were not read. The rebuild would leave it serving."""
     included = {entry.partition("=")[0] for entry in rebuild.members}  # each is NAME=URL
-    for rival in case.facts.rivals:
-        is_at_other_address = rival.is_apart and not rival.is_twin  # a twin has a member's peer URL and IDs
-        if is_at_other_address and rival.name not in included | case.answers.gone:
-            yield Situation(SituationId.NO_ACCESS, (rival.name,), ssh_command(hostname_of(rival.endpoint), "true"))
+    for second_cluster in case.facts.second_clusters:
+        is_at_other_address = (
+            second_cluster.is_apart and not second_cluster.is_clone
+        )  # a clone has a member's peer URL and IDs
+        if is_at_other_address and second_cluster.name not in included | case.answers.gone:
+            yield Situation(
+                SituationId.NO_ACCESS, (second_cluster.name,), ssh_command(hostname_of(second_cluster.endpoint), "true")
+            )

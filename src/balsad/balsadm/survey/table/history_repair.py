@@ -5,7 +5,7 @@
     the cluster's data   servers that can join the serving cluster      replace the data of one; then survey again
     anything else                                                       stop all servers, and rebuild the cluster
 
-A rival is a running server with a history of its own, such as a member restarted with --force-new-cluster.
+A second cluster is a running server with a history of its own, such as a member restarted with --force-new-cluster.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, RecoveryAction, Reset
 from balsad.balsadm.survey.table.case import Case, names_of
-from balsad.balsadm.survey.table.history_sides import rival_as_copy
+from balsad.balsadm.survey.table.history_sides import second_cluster_as_copy
 from balsad.balsadm.survey.table.rebuilds import rebuild_from, reunited_members
 
 
@@ -45,19 +45,28 @@ def _can_rejoin_one_by_one(facts: Facts) -> bool:
         return False  # no member can be added or removed
     if facts.mislisted_members:
         return False  # a new voter could not reach a member that is listed at a wrong URL, such as localhost:2380
-    if _quorum_depends_on_rival(facts):
+    if _quorum_depends_on_second_cluster(facts):
         return False
 
-    outsiders = [rival for rival in facts.rivals if rival_as_copy(facts, rival).kind is not CopyKind.MEMBER]
+    outsiders = [
+        second_cluster
+        for second_cluster in facts.second_clusters
+        if second_cluster_as_copy(facts, second_cluster).kind is not CopyKind.MEMBER
+    ]
     if len(outsiders) == 1 and outsiders[0].is_empty:
         # It was set up for this cluster, but has started alone, and has no keys to lose. Adding it needs its URL.
-        return bool(rival_as_copy(facts, outsiders[0]).peer_url)
+        return bool(second_cluster_as_copy(facts, outsiders[0]).peer_url)
     return not outsiders  # they form a second cluster, whose members must all stop together
 
 
-def _quorum_depends_on_rival(facts: Facts) -> bool:
-    """Whether replacing a rival would cost the quorum: for example, n1 is down, and n3 votes but has extra writes."""
+def _quorum_depends_on_second_cluster(facts: Facts) -> bool:
+    """Whether replacing a second cluster would cost the quorum: for example, n1 is down, and n3 votes but has extra
+    writes."""
     serving = [member for member in facts.voters if member.health.is_serving]
     has_failed_voter = len(serving) < len(facts.voters)
     needs_every_vote = len(serving) <= quorum_of(len(facts.voters))
-    return has_failed_voter and needs_every_vote and any(rival.is_member for rival in facts.rivals)
+    return (
+        has_failed_voter
+        and needs_every_vote
+        and any(second_cluster.is_member for second_cluster in facts.second_clusters)
+    )

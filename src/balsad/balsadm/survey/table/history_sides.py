@@ -6,8 +6,9 @@ Example: n3 was restarted with --force-new-cluster and has accepted writes, whil
     members_on_our_side   n1 and n2, which have the cluster's current data
     our_copy              one of those two, to be named in `recover --from`
 
-A rival is a competing server that responds, like n3. Every survey finds rivals, but only `doctor` and repairs fill
-`facts.copies` and compare keys. So a server may be in `facts.rivals`, in `facts.copies`, or in both.
+A second cluster is a competing server that responds, like n3. Every survey finds second clusters, but only `doctor`
+and repairs fill `facts.copies` and compare keys. So a server may be in `facts.second_clusters`, in `facts.copies`, or
+in both.
 A divergent member is one whose hash of the keys differs from the most common one.
 """
 
@@ -18,7 +19,7 @@ from dataclasses import replace
 
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.readings.host import Rival
+from balsad.balsadm.survey.readings.host import SecondCluster
 from balsad.balsadm.survey.table.case import INTACT, Case, names_of
 from balsad.balsadm.survey.table.copy_order import ranked
 from balsad.balsadm.survey.table.rebuilds import member_copy
@@ -28,8 +29,8 @@ def competing_copies(case: Case) -> list[DataCopy]:
     """List the copies that the operator could prefer to the current data, the best first."""
     facts = case.facts
     copies = {copy.name: copy for copy in facts.copies if _competes(case, copy)}
-    for rival in facts.rivals:
-        copies[rival.name] = rival_as_copy(facts, rival)
+    for second_cluster in facts.second_clusters:
+        copies[second_cluster.name] = second_cluster_as_copy(facts, second_cluster)
 
     # With `--from MEMBER`, the operator decides between different hashes, instead of the majority.
     if not copies and case.answers.source in names_of(facts.members):
@@ -66,38 +67,38 @@ def _failed_comparison_order(copy: DataCopy) -> int:
     return 1  # no choice discards a file
 
 
-def rival_as_copy(facts: Facts, rival: Rival) -> DataCopy:
-    """Describe a rival as a copy, with the result of its comparison if the survey has made one."""
-    copy = facts.copy_named(rival.name) or _uncompared_copy(facts, rival)
+def second_cluster_as_copy(facts: Facts, second_cluster: SecondCluster) -> DataCopy:
+    """Describe a second cluster as a copy, with the result of its comparison if the survey has made one."""
+    copy = facts.copy_named(second_cluster.name) or _uncompared_copy(facts, second_cluster)
     return replace(
-        _with_url_to_join(copy, facts, rival),
-        relation=_relation_for_ranking(copy, rival),
-        revision=rival.revision,
+        _with_url_to_join(copy, facts, second_cluster),
+        relation=_relation_for_ranking(copy, second_cluster),
+        revision=second_cluster.revision,
         is_running=True,
     )
 
 
-def _uncompared_copy(facts: Facts, rival: Rival) -> DataCopy:
-    kind = CopyKind.MEMBER if rival.name in names_of(facts.members) else CopyKind.UNLISTED
-    return DataCopy(kind=kind, name=rival.name, relation=Relation.UNKNOWN)
+def _uncompared_copy(facts: Facts, second_cluster: SecondCluster) -> DataCopy:
+    kind = CopyKind.MEMBER if second_cluster.name in names_of(facts.members) else CopyKind.UNLISTED
+    return DataCopy(kind=kind, name=second_cluster.name, relation=Relation.UNKNOWN)
 
 
-def _with_url_to_join(copy: DataCopy, facts: Facts, rival: Rival) -> DataCopy:
+def _with_url_to_join(copy: DataCopy, facts: Facts, second_cluster: SecondCluster) -> DataCopy:
     """Add the peer URL that `recover member` needs for a server whose name is not in the member list."""
-    if rival.listed_peer_url is not None:  # `member add` has already made a nameless entry for its address
-        return replace(copy, kind=CopyKind.MEMBER, peer_url=rival.listed_peer_url)
-    installed = [server for server in facts.unlisted_servers if server.name == rival.name]
+    if second_cluster.listed_peer_url is not None:  # `member add` has already made a nameless entry for its address
+        return replace(copy, kind=CopyKind.MEMBER, peer_url=second_cluster.listed_peer_url)
+    installed = [server for server in facts.unlisted_servers if server.name == second_cluster.name]
     if installed:  # take the URL in its own settings
         return replace(copy, peer_url=installed[-1].peer_urls[0])
     return copy
 
 
-def _relation_for_ranking(copy: DataCopy, rival: Rival) -> Relation:
+def _relation_for_ranking(copy: DataCopy, second_cluster: SecondCluster) -> Relation:
     """Let the keys decide between twins: the clusters of one member that a package has started on each host.
 
     The later one only looks like a cluster that has lost the earlier one's data, which would rank it lower.
     """
-    if rival.is_twin and copy.relation in (Relation.PREDECESSOR, Relation.SUCCESSOR):
+    if second_cluster.is_clone and copy.relation in (Relation.PREDECESSOR, Relation.SUCCESSOR):
         return Relation.DIVERGED
     return copy.relation
 
@@ -121,7 +122,7 @@ def _has_minority_with_extra_writes(case: Case) -> bool:
     Example: n3 is down, and the db file of the leader n1 has extra writes. In a tie, the leader's hash wins, so n2
     counts as divergent, although it has the cluster's data.
     """
-    ahead = [rival for rival in case.facts.rivals if rival.is_member]
+    ahead = [second_cluster for second_cluster in case.facts.second_clusters if second_cluster.is_member]
     return 0 < len(ahead) < case.quorum
 
 

@@ -203,7 +203,7 @@ def healthy_or_unexplained(case: Case) -> Iterator[Situation]:
     """Conclude if no other rule has matched. `members` are those in which a fault could not have been seen."""
     facts = case.facts
     all_serve = facts.has_quorum and len(case.having(Condition.SERVING)) == len(facts.members)
-    has_all_writes = not (facts.rivals or facts.has_missed_copies or facts.silent_callers)
+    has_all_writes = not (facts.second_clusters or facts.has_missed_copies or facts.silent_callers)
     missing = facts.missing_members
     may_rejoin = all_serve and has_all_writes and facts.are_copies_read and not facts.mislisted_members
     if missing is not None and may_rejoin:

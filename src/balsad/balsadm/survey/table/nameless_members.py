@@ -61,8 +61,8 @@ def _nameless_member(member: MemberFacts, others: Sequence[MemberFacts]) -> Situ
         return ask_for_access_first(member, removal)
 
     name = host.installed_name
-    if not name and member.stranger is not None:
-        name = member.stranger.name
+    if not name and member.foreign_server is not None:
+        name = member.foreign_server.name
     if not name:  # no server was found at its address
         return offered(removal, SituationId.UNSTARTED, member.name)
 
@@ -79,7 +79,7 @@ def _nameless_member(member: MemberFacts, others: Sequence[MemberFacts]) -> Situ
         return Situation(SituationId.UNJOINED, names, start, otherwise, facts={"variant": "error"})
     # A server is set up there. With damaged data, or that of another cluster, it can never join by itself.
     # One whose start has left a blank db file has tried.
-    if member.stranger is not None or host.lacks_log or host.data in (DataState.DAMAGED, DataState.OUTDATED):
+    if member.foreign_server is not None or host.lacks_log or host.data in (DataState.DAMAGED, DataState.OUTDATED):
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
     may_have_served = host.has_served or host.position is None  # without a position, its files were not read
     if host.is_running and may_have_served:  # it may be serving at an unknown URL

@@ -7,7 +7,7 @@
     a damaged member, without a quorum    `recover data`
     anything else                         `restore PATH`
 
-`reunited_members` supplies its `--members`. A rival is a running server with a history of its own.
+`reunited_members` supplies its `--members`. A second cluster is a running server with a history of its own.
 """
 
 from __future__ import annotations
@@ -33,7 +33,9 @@ from balsad.balsadm.survey.table.case import (
 def rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuild:
     """Choose the kind of rebuild that can read `source`. `from_server` is the kind for the data of an intact server."""
     facts = case.facts
-    if any(rival.name == source for rival in facts.rivals):  # a running server with another history
+    if any(
+        second_cluster.name == source for second_cluster in facts.second_clusters
+    ):  # a running server with another history
         return from_server(source)
 
     copy = _find_copy(facts, source)
@@ -96,11 +98,11 @@ def reunited_members(facts: Facts, servers: Sequence[DataCopy]) -> tuple[str, ..
 
 
 def _are_in_member_lists(facts: Facts, servers: Sequence[DataCopy]) -> bool:
-    """Whether each server is a listed member, or belongs to a rival cluster that shares an address with this one."""
-    if any(rival.is_apart for rival in facts.rivals):
+    """Whether each server is a listed member, or belongs to a second cluster that shares an address with this one."""
+    if any(second_cluster.is_apart for second_cluster in facts.second_clusters):
         return False  # only the settings on its host lead to it
     unlisted = {copy.name for copy in servers if copy.peer_url}
-    return unlisted <= {rival.name for rival in facts.rivals}
+    return unlisted <= {second_cluster.name for second_cluster in facts.second_clusters}
 
 
 def member_entries(facts: Facts, servers: Sequence[KnownMember]) -> tuple[str, ...]:

@@ -74,12 +74,18 @@ def _is_difference_undecided(facts: Facts) -> bool:
     """Whether members are known to differ, and no majority is known to agree."""
     if facts.divergent:
         return not all(divergence.is_outvoted for divergence in facts.divergent.values())
-    return any(rival.is_member for rival in facts.rivals)  # it follows our leader, but has a higher revision
+    return any(
+        second_cluster.is_member for second_cluster in facts.second_clusters
+    )  # it follows our leader, but has a higher revision
 
 
 def _is_minority_compared(case: Case) -> bool:
     """Whether fewer than a quorum of the members are ahead, and all their keys were compared with the others'."""
-    copies = [case.facts.copy_named(rival.name) for rival in case.facts.rivals if rival.is_member]
+    copies = [
+        case.facts.copy_named(second_cluster.name)
+        for second_cluster in case.facts.second_clusters
+        if second_cluster.is_member
+    ]
     if not copies or len(copies) >= case.quorum:
         return False
     return all(copy is not None and copy.comparison is not None for copy in copies)

@@ -18,7 +18,7 @@ from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes.merging import BYTES_MAX, RUN, Merging
 from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S, SILENCE_S, TAKEOVER_S, TakeoverTimer
 from balsad.balsadm.backup.formats.segment import Moment, Segment
-from balsad.balsadm.backup.formats.times import PATIENCE_MS, Reached, SteadyClock, reached_at
+from balsad.balsadm.backup.formats.times import CLOCK_STEP_DELAY_MS, Reached, SteadyClock, reached_at
 from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 
@@ -87,7 +87,7 @@ def test_a_brief_clock_error_does_not_change_recorded_times() -> None:
     assert clock.read(2000, 1_002_020 + three_hours) == 1_002_020
     assert clock.read(3000, 1_003_020) == 1_003_020
     assert clock.read(4000, 1_004_020 + three_hours) == 1_004_020
-    late = 4001 + PATIENCE_MS
+    late = 4001 + CLOCK_STEP_DELAY_MS
     assert clock.read(late, 1_000_020 + late + three_hours) == 1_000_020 + late + three_hours
 
 

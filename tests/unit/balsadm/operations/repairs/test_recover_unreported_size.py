@@ -8,7 +8,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import free_db_bytes
 from balsad.balsadm.history.space.usage import FileUsage, Usage
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.space.disk import NOT_COMPACTED, require_room
+from balsad.balsadm.operations.space.disk import NOT_COMPACTED, require_space
 from balsad.balsadm.operations.space.plan import SpaceGoal
 from balsad.client.messages import Member, StatusResponse
 
@@ -31,7 +31,7 @@ def test_its_file_is_neither_free_pages_nor_history():
 
 def test_its_defragmentation_needs_space_for_the_whole_file():
     with pytest.raises(Problem) as caught:
-        require_room(MEMBER, MemberHost(name="m1"), SIZE // 2, NOT_COMPACTED)
+        require_space(MEMBER, MemberHost(name="m1"), SIZE // 2, NOT_COMPACTED)
 
     assert caught.value.id == "defrag-space"
 

@@ -242,8 +242,8 @@ def _read_absent_pod(probe: Probe) -> EtcdServer | None:
 
 
 def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Problem | None:
-    rivals = [other for other in pods if other.data_dir == pod.data_dir or other.has_address(pod.peer_urls)]
-    original, *copies = sorted(rivals, key=lambda other: (len(other.manifest), other.manifest))
+    second_clusters = [other for other in pods if other.data_dir == pod.data_dir or other.has_address(pod.peer_urls)]
+    original, *copies = sorted(second_clusters, key=lambda other: (len(other.manifest), other.manifest))
     if paths := [copy.manifest for copy in copies if copy.source == copy.manifest]:
         command = shlex.join(["mv", *paths, os.path.dirname(_outside(pod.manifest))])
         facts = {"path": original.manifest, "paths": ", ".join(paths), "command": command}

@@ -53,14 +53,14 @@ from balsad.balsadm.operations.rebuild.route import (
     route_of_file,
     route_of_survivor,
 )
-from balsad.balsadm.operations.rebuild.sources.copied_survivor import SurvivorDamagedError
 from balsad.balsadm.operations.rebuild.sources.file import FileSource, SourceFile
 from balsad.balsadm.operations.rebuild.sources.interface import Workspace, refusing
 from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try
 from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
 from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
-from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
+from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
+from balsad.balsadm.operations.rebuild.sources.thorough_rebuild import SurvivorDamagedError
 from balsad.balsadm.operations.rebuild.succession import revisions_on_hosts
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -196,7 +196,7 @@ class RebuildPlanner:
 
     def _first_intact(
         self, plan: ClusterPlan, logs: Sequence[DataPosition], best: DataPosition
-    ) -> tuple[Survivor, Route, ChosenSurvivor]:
+    ) -> tuple[SurvivorSource, Route, ChosenSurvivor]:
         """Return the first member whose log equals `best` and whose data restores. With --from, only `best` is tried.
 
         A shorter log may lack acknowledged writes, so it is never a fallback: the operator must name it.
@@ -208,7 +208,7 @@ class RebuildPlanner:
             trial = replace(plan, survivor=log.name, is_survivor_named=is_named, old_cluster_id=f"{log.cluster_id:x}")
             trial, route = route_of_survivor(self.session, trial)
             try:
-                source = next(kind for kind in kinds_to_try(trial, self._work) if kind.verify(log))
+                source = next(kind for kind in kinds_to_try(trial, self._work) if kind.prepare(log))
             except SurvivorDamagedError as error:
                 damage[log.name] = str(error)
             else:
@@ -299,5 +299,5 @@ class RebuildPlanner:
         self.output.add_plan(route.explanation)
         source = FileSource(replace(plan, first_member=route.first_member, stages_first=True), self._work)
         with refusing():
-            source.verify(file)
+            source.prepare(file)
             return source.make_data()

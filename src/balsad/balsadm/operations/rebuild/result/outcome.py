@@ -18,14 +18,14 @@ from balsad.balsadm.operations.engine.data_gate import LOST_WRITES
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.operations.membership.change import tolerance_note
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
-from balsad.balsadm.operations.rebuild.sources.interface import Source
+from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource
 from balsad.balsadm.output.report import Detail, Item, NextStep
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.balsadm.texts import Note
 
 
-def describe_outcome(source: Source[Any], journal: Journal, cluster: ClusterClient, name: str) -> Outcome:
+def describe_outcome(source: RebuildSource[Any], journal: Journal, cluster: ClusterClient, name: str) -> Outcome:
     """Describe the new cluster, which messages call `name`."""
     plan = source.plan
     cluster_id = plan.reported_cluster_id or plan.written_cluster_id

@@ -23,7 +23,12 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.member_data.archives import NEW_DB
 from balsad.balsadm.operations.member_data.db_metadata import revision_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
-from balsad.balsadm.operations.rebuild.sources.interface import Source, quota_of, with_source_described, write_new_data
+from balsad.balsadm.operations.rebuild.sources.interface import (
+    RebuildSource,
+    quota_of,
+    with_source_described,
+    write_new_data,
+)
 from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
 from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
@@ -60,11 +65,11 @@ class SourceFile:
     """True for a survivor's intact data: a full cluster is better than none."""
 
 
-class FileSource(Source[SourceFile]):
+class FileSource(RebuildSource[SourceFile]):
     can_change = False
     _file: SourceFile
 
-    def verify(self, found: SourceFile) -> bool:
+    def prepare(self, found: SourceFile) -> bool:
         self._file = found
         if not found.is_from_member:
             verify_source(found.path, found.name)

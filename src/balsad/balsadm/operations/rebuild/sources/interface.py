@@ -1,11 +1,11 @@
 """The *source* of a rebuild: the data from which the new cluster is made. Each kind has a module.
 
-    kind              module                the *new db*, on which the cluster starts, is made
-    PatchedSurvivor   patched_survivor.py   on the member's host, from its own db file and a patch
-    CopiedSurvivor    copied_survivor.py    on this machine, from a copy of the member's data dir
-    FileSource        file.py               on this machine, from a backup, a snapshot or salvaged data
+    kind                    module                the *new db*, on which the cluster starts, is made
+    QuickRebuildSource      quick_rebuild.py      on the survivor's host, from its own db file and a patch
+    ThoroughRebuildSource   thorough_rebuild.py   on this machine, from a copy of the survivor's data dir
+    FileSource              file.py               on this machine, from a backup, a snapshot or salvaged data
 
-The planner calls `verify` and `make_data`. The steps create a source from the journal's plan (kinds.py), and call the
+The planner calls `prepare` and `make_data`. The steps create a source from the journal's plan (kinds.py), and call the
 rest. A further kind needs a subclass, a field of the plan by which `kinds.kind_of` knows it, and a `_from_...` method
 of the planner that finds it and calls `choose_route`.
 """
@@ -75,7 +75,7 @@ class SameKeys(NamedTuple):
     digest: str
 
 
-class Source(ABC, Generic[Found]):
+class RebuildSource(ABC, Generic[Found]):
     """`positions` always describe the old data on `hosts`, in the same order. All methods raise Problem."""
 
     can_change: ClassVar[bool]
@@ -95,8 +95,8 @@ class Source(ABC, Generic[Found]):
     # ---- making the new data
 
     @abstractmethod
-    def verify(self, found: Found) -> bool:
-        """Check that what the planner has found restores, and update `plan`. False if another kind must be used."""
+    def prepare(self, found: Found) -> bool:
+        """Read and check what the planner has found, and update `plan`. False if another kind must be used."""
 
     @abstractmethod
     def make_data(self) -> ClusterPlan:

@@ -1,5 +1,5 @@
-"""Applies the rules for keys with leases (history/writing/lease_rule.py) and for Patroni (history/writing/patroni.py) to the db file
-of a restored cluster.
+"""Applies the rules for keys with leases (history/writing/lease_rule.py) and for Patroni (history/writing/patroni.py)
+to the db file of a restored cluster.
 
 A key that is left out is removed from the file. So is its lease, with any other keys, if the key has another holder now
 or was the lease's last: the old holder then learns at its next renewal that it holds nothing. The keys of the present

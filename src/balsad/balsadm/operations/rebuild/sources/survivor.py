@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.rebuild.sources.interface import Source
+from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, choose_survivor
 from balsad.balsadm.operations.rebuild.sources.v2_data import read_kept
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -28,7 +28,7 @@ from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 
 
-class Survivor(Source[DataPosition]):
+class SurvivorSource(RebuildSource[DataPosition]):
     can_change = True
     stage_text_id = "step.stage-survivor"
 

@@ -21,12 +21,12 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.steps import Operation, Step, StepState, facts_of
 from balsad.balsadm.operations.member_data.archives import NEW_DB, NEW_PATCH
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.rebuild.sources.copied_survivor import CopiedSurvivor
 from balsad.balsadm.operations.rebuild.sources.interface import Workspace
 from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try, survivor_of
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import (
     SNAPSHOT,
 )
+from balsad.balsadm.operations.rebuild.sources.thorough_rebuild import ThoroughRebuildSource
 
 
 def final_data_steps(rebuild: Operation[ClusterPlan], work: Workspace) -> list[Step]:
@@ -59,7 +59,7 @@ def _apply(rebuild: Operation[ClusterPlan], work: Workspace) -> ClusterPlan:
     if rebuild.plan.has_new_db:
         return rebuild.plan
     with _failing_if_damaged(rebuild):
-        return CopiedSurvivor(rebuild.plan, work).apply_log()
+        return ThoroughRebuildSource(rebuild.plan, work).apply_log()
 
 
 def _make(rebuild: Operation[ClusterPlan], work: Workspace) -> ClusterPlan:

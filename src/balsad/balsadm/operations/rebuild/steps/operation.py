@@ -49,7 +49,7 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.operations.rebuild.result.outcome import describe_outcome, serving_alone
 from balsad.balsadm.operations.rebuild.root_access import require_serving_without_login
-from balsad.balsadm.operations.rebuild.sources.interface import Source, Workspace
+from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource, Workspace
 from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, require_kept_holders
 from balsad.balsadm.operations.rebuild.sources.kinds import source_of
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import (
@@ -85,7 +85,7 @@ class NewCluster(Operation[ClusterPlan]):
         self._was_stopping = RebuildStep.STOP in journal.begun
 
     @property
-    def _source(self) -> Source[Any]:
+    def _source(self) -> RebuildSource[Any]:
         return source_of(self.plan, self._work)
 
     @property

@@ -31,7 +31,7 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, StepState, facts_of
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.rebuild.sources.interface import Source, is_json
+from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource, is_json
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import choose_survivor
 from balsad.balsadm.operations.rebuild.steps.joining import require_voters_present, voter_hosts
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -41,7 +41,7 @@ _NEWEST: Final = "newest_member"
 _FROM_STOP: Final = (RebuildStep.MAKE, RebuildStep.APPLY, RebuildStep.FETCH, RebuildStep.STOP)
 
 
-def steps_to_repeat(operation: Operation[ClusterPlan], source: Source[Any]) -> Sequence[RebuildStep]:
+def steps_to_repeat(operation: Operation[ClusterPlan], source: RebuildSource[Any]) -> Sequence[RebuildStep]:
     """Return the finished steps whose results are outdated, the last one first."""
     plan, done = operation.plan, operation.journal.done
     require_silent(operation.cluster, plan.gone)  # a member that was declared lost may have come back
@@ -72,7 +72,7 @@ def steps_to_repeat(operation: Operation[ClusterPlan], source: Source[Any]) -> S
     return ()
 
 
-def _discard_new_data(operation: Operation[ClusterPlan], source: Source[Any], lost: str) -> None:
+def _discard_new_data(operation: Operation[ClusterPlan], source: RebuildSource[Any], lost: str) -> None:
     """Have FETCH make the new data again. Refuses if it cannot, or if a host has the present data."""
     plan, journal = operation.plan, operation.journal
     if not source.can_change:

@@ -24,7 +24,7 @@ from contextlib import AsyncExitStack, ExitStack, closing, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from balsad.balsadm.backup.configuration.spool import DRILL
+from balsad.balsadm.backup.configuration.spool import RESTORE_TEST_PREFIX
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem
@@ -46,7 +46,7 @@ Check = Literal["pages", "checksum", "none"]
 
 
 @dataclass(frozen=True, slots=True)
-class DrillResult:
+class RestoreTestResult:
     """What the member reports about the restored data."""
 
     hash: int
@@ -62,12 +62,12 @@ class DrillResult:
         return self.hash == live.hash if self.compacted == live.compacted else None
 
 
-class Drill:
+class RestoreTest:
     """The other process, for one `run`. It starts at once, and is ready when the snapshot is."""
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
-            python_command("-m", "balsad.balsadm.backup.verification.drill"),
+            python_command("-m", "balsad.balsadm.backup.verification.restore_test"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
@@ -81,7 +81,7 @@ class Drill:
         *,
         check: Check = "pages",
         read_all: bool = False,
-    ) -> DrillResult:
+    ) -> RestoreTestResult:
         """Restore a db file beside itself. Raises Problem: `does-not-restore`, or `system` if the disk is full.
 
         `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
@@ -95,7 +95,7 @@ class Drill:
             raise Problem("system", path=os.path.dirname(path), reason=_FULL)
         if "problem" in response:
             raise Problem("does-not-restore", member=path, reason=response["problem"])
-        return DrillResult(**response)
+        return RestoreTestResult(**response)
 
     def _await_response(self) -> dict[str, Any]:
         assert self._process.stdout is not None
@@ -155,7 +155,7 @@ def main() -> None:
     try:
         beside = os.path.dirname(request["path"])
         with (
-            tempfile.TemporaryDirectory(prefix=DRILL, dir=beside, ignore_cleanup_errors=True) as scratch,
+            tempfile.TemporaryDirectory(prefix=RESTORE_TEST_PREFIX, dir=beside, ignore_cleanup_errors=True) as scratch,
             showing_stages(lambda *about: nullcontext(_ReportedStage(*about))),
         ):
             response = asdict(asyncio.run(examine(scratch, _read_compacted, **request)))
@@ -180,7 +180,7 @@ async def examine(
     expect: dict[str, int],
     check: Check,
     read_all: bool,
-) -> DrillResult:
+) -> RestoreTestResult:
     """Restore a db file in `scratch` and query it. `live_compacted` may block."""
     from asyncio import to_thread
 
@@ -213,7 +213,7 @@ async def examine(
             # Meanwhile the cluster compacted; hashes are comparable at the same compaction only.
             await client.kv.compact(compacted, physical=True)
             own = await client.maintenance.hash_kv(revision)
-        return DrillResult(own.hash, own.compact_revision, count, missing, contents)
+        return RestoreTestResult(own.hash, own.compact_revision, count, missing, contents)
 
 
 def restore(path: str, data_dir: str, *, pages: bool) -> str:

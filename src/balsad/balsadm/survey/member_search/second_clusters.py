@@ -1,8 +1,9 @@
 """Looks for a second cluster, by asking the addresses that no healthy member explains.
 
 Those are the endpoints that no member advertises, the addresses of suspect members, and those of former members.
-`rival_reports.py` decides which of the servers there are rivals, such as a member restarted with --force-new-cluster.
-It also marks *strangers*: servers that were added with `member add`, but run another cluster at that address.
+`second_cluster_reports.py` decides which of the servers there are second clusters, such as a member restarted with
+--force-new-cluster.
+It also marks *foreign servers*, which were added with `member add`, but run another cluster at that address.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.member_search.rival_reports import with_reports
+from balsad.balsadm.survey.member_search.second_cluster_reports import with_reports
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     Unread,
@@ -26,8 +27,11 @@ _RECORDS_ASKED: Final = 3
 """How many of the last recorded member lists supply former addresses."""
 
 
-def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()) -> Facts:
-    """Add the rivals, the strangers at nameless members' addresses, and the result for each unexplained endpoint.
+def with_second_clusters(
+    facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()
+) -> Facts:
+    """Add the second clusters, the foreign servers at nameless members' addresses, and the result for each unexplained
+    endpoint.
 
     `asks_former`: also ask at the addresses of former members, which is slow if their hosts are off.
     `related` are the endpoints of servers whose settings or files name this cluster's members.
@@ -52,17 +56,17 @@ def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, rel
 def _with_unexplained_endpoints(
     facts: Facts, results: Mapping[str, ServerReport | Unknown], *, are_given_by_operator: bool
 ) -> Facts:
-    """Record for the doctor what is at each endpoint that leads to neither a member's URL nor a rival."""
-    # A rival may respond at several addresses, so it is recognized by its IDs too.
-    rival_endpoints = {rival.endpoint for rival in facts.rivals}
+    """Record for the doctor what is at each endpoint that leads to neither a member's URL nor a second cluster."""
+    # A second cluster may respond at several addresses, so it is recognized by its IDs too.
+    second_cluster_endpoints = {second_cluster.endpoint for second_cluster in facts.second_clusters}
     reports = [result for result in results.values() if isinstance(result, ServerReport)]
-    rival_ids = [report.id for report in reports if report.endpoint in rival_endpoints]
+    second_cluster_ids = [report.id for report in reports if report.endpoint in second_cluster_endpoints]
 
     cluster_ids, unread = {}, list(facts.unread)
     for url in _unadvertised(facts, facts.endpoints):
         result = results[url]
         if isinstance(result, ServerReport):
-            if result.id not in rival_ids:
+            if result.id not in second_cluster_ids:
                 cluster_ids[url] = f"{result.id.cluster_id:x}"
         elif are_given_by_operator:
             unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))

@@ -1,16 +1,16 @@
-"""Decides from their responses which servers are a second cluster. `rivals.py` asks them.
+"""Decides from their responses which servers are a second cluster. `second_clusters.py` asks them.
 
-A server is a rival if all three hold:
+A server is a second cluster if all three hold:
 
     it belongs here     it has a member's address, lists a member, is set up for this cluster, or has split off from it
     it is separate      it has another cluster ID, or the same ID with a leader and a member list of its own
     it matters          it has writes, or it accepts them and no other rule would notice it
 
-The usual rival is a member that was restarted with --force-new-cluster. Two special cases have names:
+The usual second cluster is a member that was restarted with --force-new-cluster. Two special cases have names:
 
-    twin       a rival with the same IDs as a member: a package has started a cluster of one on each host
-    stranger   a server that was added with `member add`, but runs another cluster. Its entry in the member list stays
-               nameless. It is also a rival if it has writes
+    clone      a second cluster with the same IDs as a member: a package has started a cluster of one on each host
+    foreign    a server that was added with `member add`, but runs another cluster. Its entry in the member list stays
+               nameless. It is also a second cluster if it has writes
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 from balsad.balsadm.survey.readings.host import (
     EMPTY_REVISION,
-    Rival,
-    Stranger,
+    ForeignServer,
+    SecondCluster,
 )
 
 
 def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequence[str] = ()) -> Facts:
-    """Add the rivals and the strangers among these servers.
+    """Add the second clusters and the foreign servers among these servers.
 
     `related` are the endpoints of servers whose settings or files name this cluster's members.
     """
-    rivals: dict[str, Rival] = {}
+    second_clusters: dict[str, SecondCluster] = {}
     members = list(facts.members)
     for report in reports:
         if _belongs_here(report, facts, related) and _is_separate(report, facts) and _matters(report, facts, related):
-            rival = _as_rival(report, facts)
-            rivals[rival.name] = rival
+            second_cluster = _as_second_cluster(report, facts)
+            second_clusters[second_cluster.name] = second_cluster
         if (displaced := _displaced_member(report, facts)) is not None:
-            stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
-            members[facts.members.index(displaced)] = replace(displaced, stranger=stranger)
-    for earlier in facts.rivals:  # those that were found earlier stay as they are
-        rivals[earlier.name] = earlier
-    return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
+            foreign_server = ForeignServer(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
+            members[facts.members.index(displaced)] = replace(displaced, foreign_server=foreign_server)
+    for earlier in facts.second_clusters:  # those that were found earlier stay as they are
+        second_clusters[earlier.name] = earlier
+    return replace(facts, members=tuple(members), second_clusters=tuple(second_clusters.values()))
 
 
 def _belongs_here(report: ServerReport, facts: Facts, related: Sequence[str]) -> bool:
@@ -60,7 +60,7 @@ def _belongs_here(report: ServerReport, facts: Facts, related: Sequence[str]) ->
 
 
 def _is_separate(report: ServerReport, facts: Facts) -> bool:
-    return _is_other_cluster(report, facts) or _is_twin(report, facts) or _has_split_off(report, facts)
+    return _is_other_cluster(report, facts) or _is_clone(report, facts) or _has_split_off(report, facts)
 
 
 def _matters(report: ServerReport, facts: Facts, related: Sequence[str]) -> bool:
@@ -69,22 +69,22 @@ def _matters(report: ServerReport, facts: Facts, related: Sequence[str]) -> bool
     if _member_at_endpoint(report, facts) or _displaced_member(report, facts):
         return False  # it is repaired as a member without data
     accepts_writes = bool(report.leader_id)
-    may_get_our_clients = _is_twin(report, facts) or report.endpoint in related
+    may_get_our_clients = _is_clone(report, facts) or report.endpoint in related
     return accepts_writes and may_get_our_clients
 
 
-def _as_rival(report: ServerReport, facts: Facts) -> Rival:
-    """Describe a rival. `named` or `nameless` is the member at whose address it runs."""
+def _as_second_cluster(report: ServerReport, facts: Facts) -> SecondCluster:
+    """Describe a second cluster. `named` or `nameless` is the member at whose address it runs."""
     named = _member_at_endpoint(report, facts)
     nameless = _displaced_member(report, facts)
-    is_twin = _is_twin(report, facts)
-    return Rival(
+    is_clone = _is_clone(report, facts)
+    return SecondCluster(
         name=named.name if named is not None else report.own_entry.name or report.endpoint,
         endpoint=report.endpoint,
         cluster_id=f"{report.id.cluster_id:x}",
         revision=report.revision,
-        is_apart=is_twin or not _shares_address(report, facts),
-        is_twin=is_twin,
+        is_apart=is_clone or not _shares_address(report, facts),
+        is_clone=is_clone,
         listed_peer_url=None if nameless is None else nameless.peer_urls[0],
     )
 
@@ -117,7 +117,7 @@ def _displaced_member(report: ServerReport, facts: Facts) -> MemberFacts | None:
     return None
 
 
-def _is_twin(report: ServerReport, facts: Facts) -> bool:
+def _is_clone(report: ServerReport, facts: Facts) -> bool:
     """Whether the server is alone in its cluster, and has the IDs of a member that serves at other URLs.
 
     A package's first start, or a restore without --initial-cluster, gives every host the same IDs.

@@ -7,7 +7,7 @@
 The host applies the patch to a copy of its own file (hosts/db_patch.py). COPY gets only the end of the log, and what
 the db file showed. The history is not dropped here: the member compacts it while it serves.
 
-If the files are damaged, are changing or fill the quota, the rebuild uses copied_survivor.py instead.
+If the files are damaged, are changing or fill the quota, the rebuild uses thorough_rebuild.py instead.
 All functions raise Problem, OSError.
 """
 
@@ -51,7 +51,7 @@ from balsad.balsadm.operations.rebuild.sources.interface import (
     with_source_described,
     write_new_data,
 )
-from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
+from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
 from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, supports_v2
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -79,11 +79,11 @@ class _OwnDb(NamedTuple):
     series: str | None
 
 
-class PatchedSurvivor(Survivor):
+class QuickRebuildSource(SurvivorSource):
     work_file = NEW_PATCH
     compare_text_id = "step.count-all"
 
-    def verify(self, found: DataPosition) -> bool:
+    def prepare(self, found: DataPosition) -> bool:
         """Making the patch verifies the member's data."""
         with refusing():
             patched = _try_patch(replace(self.plan, stages_first=True), self._journal.directory)
@@ -91,7 +91,7 @@ class PatchedSurvivor(Survivor):
         return patched is not None
 
     def make_data(self) -> ClusterPlan:
-        """`verify` and `fetch` have made it."""
+        """`prepare` and `fetch` have made it."""
         return self.plan
 
     def fetch(self) -> ClusterPlan | None:

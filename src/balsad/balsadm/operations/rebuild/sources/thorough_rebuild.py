@@ -34,7 +34,7 @@ from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.file import SourceFile, make_from_file
 from balsad.balsadm.operations.rebuild.sources.interface import with_db_described
-from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
+from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, SNAPSHOT, apply_whole_log
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled
@@ -51,8 +51,8 @@ class SurvivorDamagedError(Exception):
     """A member's files do not restore. Its text says why."""
 
 
-class CopiedSurvivor(Survivor):
-    def verify(self, found: DataPosition) -> bool:
+class ThoroughRebuildSource(SurvivorSource):
+    def prepare(self, found: DataPosition) -> bool:
         """Verify the member by its files or by its snapshot. Raises SurvivorDamagedError."""
         is_running_pod = found.is_reported
         # A pod's files are unchecked, and may not outlast the stop, so its snapshot is kept as a backup.
