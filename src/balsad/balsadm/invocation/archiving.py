@@ -45,7 +45,11 @@ class _Settings:
 
 
 class _LiveSettings:
-    """The settings that apply without a restart. The cluster file is read again when it has changed."""
+    """The settings that a running archiver takes over without a restart: connection, recipients and cluster ID.
+
+    The archiver calls these methods whenever it needs one. The cluster file is read again when it has changed.
+    Each read uses a `SilentContext`, so that it prints nothing and leaves the command's own session alone.
+    """
 
     def __init__(self, context: Context, archive: Archive) -> None:
         self.endpoints: tuple[str, ...] = ()
@@ -54,9 +58,11 @@ class _LiveSettings:
         self._table = own_table(context.backups)
         """The archiver keeps these settings, except for the recipients."""
         self._generations = GenerationReader(context.session.connection.name)
-        self._plain_until: tuple[_Settings | None, float] = (None, 0.0)
+        self._unencrypted_permit: tuple[_Settings | None, float] = (None, 0.0)
+        """The settings for which the target was last found to be unencrypted, and when that check expires."""
         self._connection = context.session.connection
         self._cached: tuple[object, _Settings] | None = None
+        """The version of the cluster file, and the settings that were read from it."""
 
     def get(self) -> _Settings:
         """Raises Problem while the file is invalid: segments then wait, instead of being stored unencrypted."""
@@ -66,17 +72,22 @@ class _LiveSettings:
         return cached[1]
 
     def packer(self) -> Packer:
-        """Raises Problem instead of dropping encryption. Another host may turn it on at any time."""
-        settings, (checked, until_s) = self.get(), self._plain_until
-        if AGE not in settings.packer.steps and (checked is not settings or time.monotonic() >= until_s):
+        """The packer for the next segment. Raises Problem if it would write unencrypted data to an encrypted target.
+
+        Another host may turn encryption on at any time, so the target is checked again at intervals.
+        """
+        settings = self.get()
+        checked_settings, expires_s = self._unencrypted_permit
+        is_check_due = checked_settings is not settings or time.monotonic() >= expires_s
+        if AGE not in settings.packer.steps and is_check_due:
             with closing(SilentContext(self._context)) as silent:
                 silent.session.connection = settings.connection
                 require_encryption(silent.backups, self._archive, identity_of(silent.backups))
-            self._plain_until = settings, time.monotonic() + ENCRYPTION_CHECK_S
+            self._unencrypted_permit = settings, time.monotonic() + ENCRYPTION_CHECK_S
         return settings.packer
 
     def check_policy(self) -> Generation:
-        """Raises Problem if the stored policy is newer."""
+        """Compare the backup settings with those that the target records. Raises Problem if the target's are newer."""
         generation = self._generations.read(self._archive.target)
         table = {**self._table, "recipients": self.get().packer.public_keys}
         generation.require_current(table, self._archive.target.url, code=FAILED)

@@ -33,11 +33,11 @@ class Judgement(StrEnum):
     UNKNOWN = "unknown"
 
 
-def judge(comparison: Comparison | None, *, has_other_write: bool = False, is_server: bool = False) -> Judgement:
+def judge(comparison: Comparison | None, *, has_other_write: bool = False, counts_deletions: bool = False) -> Judgement:
     """Apply the table above.
 
     `has_other_write` says that a log, or a key's history, has shown a write which the kept data has never had.
-    Only a server's deletions count: undoing those of a file is why people restore.
+    `counts_deletions` is for servers only: undoing the deletions of a file is why people restore.
     """
     if comparison is None:
         return Judgement.UNKNOWN
@@ -47,7 +47,7 @@ def judge(comparison: Comparison | None, *, has_other_write: bool = False, is_se
         if not own:
             return Judgement.NOTHING
         return Judgement.POSSIBLE if comparison.is_related else Judgement.PROVEN
-    changes = (own, theirs.further, theirs.users, theirs.roles, is_server and theirs.deleted)
+    changes = (own, theirs.further, theirs.users, theirs.roles, counts_deletions and theirs.deleted)
     return Judgement.PROVEN if any(changes) else Judgement.NOTHING
 
 

@@ -22,8 +22,8 @@ from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
 from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
-from balsad.balsadm.history.opening.points import search_segments, with_stored, with_stored_deletions
 from balsad.balsadm.history.opening.sources import Sources
+from balsad.balsadm.history.opening.stored_versions import search_segments, with_stored_deletions, with_stored_versions
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.texts import Texts
@@ -135,7 +135,7 @@ class ClusterDataSource:
         self, key: bytes, found: Sequence[Version], revision: int, limit: int
     ) -> SearchResult[Version]:
         def search(sources: Sources) -> Sequence[Version]:
-            versions = with_stored(sources, key, found, revision, limit)
+            versions = with_stored_versions(sources, key, found, revision, limit)
             has_used_backup = any(version.time_ms for version in versions)
             if not has_used_backup and search_segments(sources, lambda _: True) is None:
                 sources.output.add_note("ui.key.backup-unavailable")

@@ -10,8 +10,8 @@ from typing import Final
 
 from balsad.balsadm.backup.formats.segment import Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.formats.times import time_of_revision
-from balsad.balsadm.history.opening.points import search_segments
 from balsad.balsadm.history.opening.sources import Sources
+from balsad.balsadm.history.opening.stored_versions import search_segments
 from balsad.balsadm.history.segments import StoredChanges
 from balsad.balsadm.ui.feed import REQUESTS_MAX, WriteRequest, change_kind
 from balsad.client.encoding import decode

@@ -13,8 +13,9 @@ from balsad.balsadm.cli.keys.reading import facts_of, key_of, suggest_prefix
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.opening.points import BACKUP, FILE, with_stored, with_stored_deletions
+from balsad.balsadm.history.opening.points import BACKUP, FILE
 from balsad.balsadm.history.opening.reporting import time_text
+from balsad.balsadm.history.opening.stored_versions import with_stored_deletions, with_stored_versions
 from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
@@ -57,7 +58,7 @@ def _versions(context: Context, state: State, key: bytes, limit: int) -> list[Ve
     found = context.session.call(state.history(key, limit))
     if context.flags.text("at").startswith((BACKUP, FILE)):
         return found
-    return with_stored(context.sources, key, found, state.revision, limit)
+    return with_stored_versions(context.sources, key, found, state.revision, limit)
 
 
 def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -> bool:

@@ -37,7 +37,7 @@ from balsad.balsadm.history.kubernetes.objects import (
     VERSIONS_SEARCHED,
     is_being_deleted,
 )
-from balsad.balsadm.history.opening.points import with_stored
+from balsad.balsadm.history.opening.stored_versions import with_stored_versions
 from balsad.balsadm.history.state import State
 from balsad.balsadm.history.writing.copies import read_copy
 from balsad.balsadm.history.writing.verified_state import verified
@@ -83,7 +83,7 @@ def _before_deletion(context: Context) -> str:
     key = f"{root_of(context)}/{ParentKind.NAMESPACE}/{name}".encode()
     with opened(context, "", kind) as now:
         versions = context.session.call(now.history(key, VERSIONS_SEARCHED))
-        versions = with_stored(context.sources, key, versions, now.revision, VERSIONS_SEARCHED)
+        versions = with_stored_versions(context.sources, key, versions, now.revision, VERSIONS_SEARCHED)
     for is_deleted, group in groupby(versions, lambda version: not version.kv or is_being_deleted(version.kv.value)):
         *_, first = group
         if is_deleted and (first.kv is None or first.kv.version > 1):

@@ -1,4 +1,4 @@
-"""The values of `--at`, `--from` and `--to`.
+"""Opens the `State` that a value of `--at`, `--from` or `--to` names.
 
 48211907              a revision of the running cluster
 2h, 7d, 90s           a duration before now
@@ -13,22 +13,19 @@ The command line adds a missing prefix (`commands/flags.py`). The web UI does no
 from __future__ import annotations
 
 import os
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE
-from balsad.balsadm.backup.catalog.segment_store import SegmentGoneError
-from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, load_targets, newest_target
+from balsad.balsadm.backup.configuration.selection import Targets, load_targets
 from balsad.balsadm.backup.restore_points.outcomes import (
     ExactPoint,
     Request,
 )
-from balsad.balsadm.backup.restore_points.recency import is_abandoned
 from balsad.balsadm.base.problem import (
     REFUSED,
     USAGE,
@@ -46,7 +43,7 @@ from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.kubernetes.kinds import DEFINITIONS
 from balsad.balsadm.history.kubernetes.moments import is_unchanged, revisions_at
-from balsad.balsadm.history.live import LiveState, first_revision
+from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.opening.data_dir import (
     db_of_data_dir,
     is_running,
@@ -56,7 +53,7 @@ from balsad.balsadm.history.opening.data_dir import (
     readable_part,
     refuse_running,
 )
-from balsad.balsadm.history.opening.reporting import record_delivery, record_request, report_choice, time_text
+from balsad.balsadm.history.opening.reporting import record_delivery, record_request, report_choice
 from balsad.balsadm.history.opening.snapshot_file import check_hash
 from balsad.balsadm.history.opening.sources import (
     BackupSource,
@@ -68,16 +65,10 @@ from balsad.balsadm.history.opening.sources import (
     snapshot_file,
     time_of_path,
 )
-from balsad.balsadm.history.opening.target_choice import report_target
-from balsad.balsadm.history.segments import History, StoredChanges
-from balsad.balsadm.history.state import Deletion, State, Version, merge_deletions
+from balsad.balsadm.history.state import State
 
-T = TypeVar("T")
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
-LOOK_BACK_S: Final = 15.0
-"""The time limit of a search for old versions of a key."""
-_RELISTINGS_MAX: Final = 3
 
 
 @contextmanager
@@ -111,23 +102,28 @@ def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes
     try:
         return sources.session.call(LiveState.at(sources.session.client, about, revision))
     except Compacted:
-        if targets := _continued_targets(sources, needs_segments=False):
+        if targets := continued_targets(sources, needs_segments=False):
             with suppress(NoChain):
                 return from_backups(sources, targets, Request(revision=revision), partial(_stored_state, files))
         raise
 
 
 def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> State:
-    """The revision comes from the target or from Kubernetes' leases; the keys from the cluster if it has them."""
+    """Translate a time into a revision, and open that. etcd stores no times. Raises Problem.
+
+    The backup target translates the time. If it cannot, the renewals of Kubernetes' leases do.
+    The keys are read from the running cluster if it still has that revision, and otherwise from the backups.
+    """
     at = parse_past_time(when, datetime.now(UTC))
     request = Request(time_ms=int(at.timestamp() * 1000), timeline=sources.backups.timeline, needs_users=False)
     record_request(sources.output, request)
-    session, readable_key = sources.session, b""
+    session = sources.session
+    readable_key = b""  # stays empty if the running cluster cannot be read
     if not request.timeline:
         with suppress(NotPermitted, UserWanted, Unreachable, NoResponse):
             session.call(session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s))
             readable_key = about or b"\0"
-    is_resolved = False
+    is_resolved = False  # Once the target has translated the time, its errors are final.
 
     def live_state(revision: int, time_s: float) -> State:
         state = session.call(LiveState.at(session.client, about, revision))
@@ -199,7 +195,12 @@ def _split(text: str) -> tuple[str, int]:
 
 
 def _file(files: ExitStack, sources: Sources, when: str) -> State:
-    """A db file or a data dir. For a killed member it includes the changes that only its WAL has."""
+    """A db file or a data dir. Raises Problem.
+
+    A killed member has changes that only its WAL has, so those are applied to a copy of its db file. That is also done
+    if the path names the db file inside a data dir. If the WAL is damaged, the state is what could be read, and its
+    `defect` says why.
+    """
     path, revision = _split(when.removeprefix(FILE))
     if not path:
         raise Problem("when", code=USAGE, text=when)
@@ -225,7 +226,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
     return state
 
 
-# ---- the backup target: exact times, and versions that etcd has compacted
+# ---- the backup target
 
 
 def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) -> State:
@@ -260,7 +261,7 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     return state
 
 
-def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:
+def continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:
     """The targets that respond quickly, and from whose backups the running cluster has not diverged."""
     try:
         targets = load_targets(sources.backups, scope=RESTORABLE, patient=False)
@@ -275,129 +276,3 @@ def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | N
             except Problem as problem:
                 problems[target.url] = problem
     return Targets(continued, problems) if continued else None
-
-
-def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
-    """Search the running cluster's stored changes in all targets. None without any. Raises Problem.
-
-    If a read fails, `search` is called again with each target alone.
-    """
-    for _ in range(_RELISTINGS_MAX):
-        with suppress(SegmentGoneError):  # An archiver has merged segments: the same changes have other names now.
-            return _list_and_search(sources, search)
-    return _list_and_search(sources, search)
-
-
-def _list_and_search(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
-    targets = _continued_targets(sources, needs_segments=True)
-    if targets is None:
-        return None
-    for url, unread in targets.problems.items():
-        reason = sources.output.text.reason(unread.id, unread.facts)
-        sources.output.add_note("finding.target-not-considered", url=url, reason=reason)
-    newest, problems = newest_target(targets.readable), dict(targets.problems)
-    current = [
-        target
-        for target in targets.readable
-        if target is newest or not is_abandoned(target.history.timelines[-1], newest.history)
-    ]
-    if len(current) > 1:
-        with suppress(Problem):  # The searches below show which target fails.
-            return _search_in(sources, current, search, problems)
-    for target in current:
-        try:
-            return _search_in(sources, [target], search, problems)
-        except Problem as problem:
-            problems[target.url] = problem
-    raise problems[current[0].url]
-
-
-def _search_in(
-    sources: Sources,
-    targets: Sequence[TargetHistory],
-    search: Callable[[StoredChanges], T],
-    problems: dict[str, Problem],
-) -> T:
-    """A later target supplies only the revisions that the earlier ones lack. Raises Problem."""
-    changes, used = StoredChanges(), []
-    for target in targets:
-        source = BackupSource.of(sources, target)
-        for stored in target.history.branches()[-1]:
-            is_needed = changes.add(source.store_of(stored), stored.usable_segments, stored.damaged_segments)
-            if is_needed and target not in used:
-                used.append(target)
-    result = search(changes)
-    for target in used:
-        report_target(sources.backups, sources.output, target, problems)
-    return result
-
-
-def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, first: int, last: int) -> None:
-    """Name the revisions from `first` to `last` that neither the segments nor the cluster have. Raises Problem."""
-    if not changes.missing(first, last):
-        return
-    oldest_live = sources.session.call(first_revision(sources.session.client, about or b"\0", last + 1))
-    for gap in changes.missing(first, oldest_live - 1):
-        sources.output.add_note("past.changes-missing", first=gap.first, last=gap.last)
-
-
-def with_stored_deletions(
-    sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int, revision: int | None = None
-) -> list[Deletion]:
-    """Add to the deletions in the running cluster their times, and those that only the segments still have.
-
-    With the cluster's `revision`, the revisions that could not be searched are reported.
-    """
-    deletions = list(found)
-    times: dict[int, int] = {}
-
-    def search(changes: StoredChanges) -> None:
-        deadline = time.monotonic() + LOOK_BACK_S
-        histories = [History(store, segments) for store, segments in changes.runs()]
-        archived: set[Deletion] = set()
-        for history in histories:
-            within, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
-            archived.update(within)
-            if ended_ms:
-                sources.output.add_note("past.looked-back", time=time_text(ended_ms))
-                break
-        others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
-        deletions[:] = merge_deletions([*found, *others])[:limit]
-        for history in histories:
-            times.update(history.times(deletion.first for deletion in deletions))
-        if revision is not None:
-            first = deletions[-1].first if len(deletions) >= limit else 1
-            _report_missing(sources, changes, prefix, first, revision)
-
-    try:
-        search_segments(sources, search)
-    except Problem as problem:
-        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
-    return [replace(deletion, time_ms=times.get(deletion.first, deletion.time_ms)) for deletion in deletions]
-
-
-def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:
-    """Add to versions of a key of the running cluster their times, and older versions from the segments."""
-    versions = list(found)
-    times: dict[int, int] = {}
-
-    def search(changes: StoredChanges) -> None:
-        deadline = time.monotonic() + LOOK_BACK_S
-        versions[:] = found
-        for store, segments in changes.runs():
-            history = History(store, segments)
-            if len(versions) < limit and time.monotonic() < deadline:
-                before = versions[-1].revision if versions else revision + 1
-                older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
-                versions.extend(older.versions)
-                if older.ended_ms:
-                    sources.output.add_note("past.looked-back", time=time_text(older.ended_ms))
-            times.update(history.times([version.revision for version in versions if version.revision not in times]))
-        first = versions[-1].revision if len(versions) >= limit else 1
-        _report_missing(sources, changes, key, first, found[-1].revision - 1 if found else revision)
-
-    try:
-        search_segments(sources, search)
-    except Problem as problem:
-        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
-    return [replace(version, time_ms=times.get(version.revision, version.time_ms)) for version in versions]

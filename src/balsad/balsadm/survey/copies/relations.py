@@ -32,7 +32,9 @@ def relate(
     """Return a copy with its judgement and its relation. `origin` is that of the copy's own server, if it has one."""
     # v2 keys have no history to look up. A restore begins another log, and drops them all.
     has_dropped_v2 = bool(comparison.theirs.own_v2) and screening.has_other_log and not comparison.shares_v2_keys
-    judgement = judge(comparison, has_other_write=screening.has_other_write or has_dropped_v2, is_server=copy.is_server)
+    judgement = judge(
+        comparison, has_other_write=screening.has_other_write or has_dropped_v2, counts_deletions=copy.is_server
+    )
     # Even with equal keys, such a member needs new data.
     cannot_rejoin = copy.kind is CopyKind.MEMBER and contradicts(screening, current.position)
 

@@ -12,6 +12,8 @@ The result has three lists:
     conflicts    the two sides have different values                listed if a write is, or may be, lost
     deleted      the member has deleted it, so it returns           listed if the keys prove lost writes
 
+`permanent` is the part of `own` that has no lease, and that a merge could therefore bring back.
+
 The last two are often harmless: a member that was stopped yesterday has old values, and lacks newer keys.
 `compared_groups.py` selects the members to compare, and `corrected_estimate.py` applies the result to the estimate.
 """
@@ -38,13 +40,14 @@ def describe_loss(
     `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
+    # There are two independent kinds of proof that writes are lost: the logs, and the keys.
     estimate_proves_loss = is_proven_loss(estimate.lacks(member))
     keys_prove_loss = _keys_prove_lost_writes(estimate, member, comparison, is_corrupt=is_corrupt)
     may_lose_values = keys_prove_loss or estimate_proves_loss or estimate.may_have_left_behind(member)
     return KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
-        judgement=judge(comparison, has_other_write=estimate_proves_loss, is_server=keys_prove_loss),
+        judgement=judge(comparison, has_other_write=estimate_proves_loss, counts_deletions=keys_prove_loss),
         own=KeyList.of(theirs.own, set(theirs.leased)),
         permanent=KeyList.of(own_keys(theirs)),
         conflicts=KeyList.of(comparison.conflicts if may_lose_values else (), comparison.leased),

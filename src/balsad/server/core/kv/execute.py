@@ -3,6 +3,15 @@
     compares, on the state before -> one branch -> checks of all its operations -> run in order, at one revision ->
     response
 
+`put` and `delete` run single requests, `read` a txn without writes, and `apply` any other txn. Every request passes
+through here, so operations and compares are plain tuples (`requests.py`), and responses are built as lists of bytes:
+
+    Operation   (kind, key, key field or range end, value field, lease, prev_kv, detail)
+    KeyMeta     [0] mod revision, [2] create revision, [3] version
+
+A KEEP is a put with `ignore_value` or `ignore_lease`. A txn is *flat* if it has no nested txn. The `Tally` counts
+what was done, for the metrics.
+
 Source: etcd server/etcdserver/apply.go (compareToPath, checkRequests, applyTxn, Put, DeleteRange).
 """
 
@@ -64,7 +73,7 @@ if TYPE_CHECKING:
 
 def begin_read(store: Store, txn: Txn, tally: Tally) -> tuple[bool, list[Operation]]:
     """Whether a read-only txn succeeds, and the operations of that branch. Raises: CompactedError, FutureRevError."""
-    compared = _hold(store, txn.compares)
+    compared = _evaluate_compares(store, txn.compares)
     operations = txn.success if compared >= 0 else txn.failure
     _check_revisions(store, operations)
     tally.add(abs(compared) + len(operations))
@@ -127,7 +136,7 @@ def apply(
     response may be empty.
     Raises: KeyNotFoundError, LeaseNotFoundError, CompactedError, FutureRevError; then nothing was changed.
     """
-    compared = _hold(store, txn.compares)
+    compared = _evaluate_compares(store, txn.compares)
     succeeded = compared >= 0
     operations = txn.success if succeeded else txn.failure
     if compared < 0:
@@ -137,6 +146,7 @@ def apply(
         flat = []
         operations, inner = _choose(store, operations, flat)
         compared += inner
+    # Check and count all operations first, so that a refused txn changes nothing.
     puts = deletes = previous = put_bytes = 0
     for operation in flat:
         kind = operation[0]
@@ -178,7 +188,8 @@ def apply(
         tally.txns += 1
     if done > 1:
         tally.txns += 1
-    parts = [b""]
+    # Run them. A flat txn with at most one put, the usual case, needs no `WriteTxn`.
+    parts = [b""]  # The first part becomes the head, once the revision is known.
     if write is not None:
         _write_all(store, write, operations, parts, tally)
         parts[0] = txn_head(header(write.revision), succeeded)
@@ -260,8 +271,11 @@ def _number(meta: KeyMeta, target: int) -> int:
     return meta[0] if target == MOD else meta[3] if target == VERSION else meta[2]
 
 
-def _hold(store: Store, compares: list[Compare]) -> int:
-    """The number of compares evaluated; negative if one of them does not hold."""
+def _evaluate_compares(store: Store, compares: list[Compare]) -> int:
+    """Evaluate compares until one fails. Returns how many were evaluated, negated if one failed.
+
+    One number carries both results, which saves a tuple for each txn: `>= 0` selects the success branch.
+    """
     scanned = 0
     for target, result, key, number, value, end in compares:
         scanned += 1
@@ -354,7 +368,7 @@ def _choose(store: Store, operations: list[Operation], flat: list[Operation]) ->
             continue
         checkpoint()
         txn: Txn = operation[6]
-        scanned = _hold(store, txn.compares)
+        scanned = _evaluate_compares(store, txn.compares)
         inside, inner = _choose(store, txn.success if scanned >= 0 else txn.failure, flat)
         compared += abs(scanned) + inner
         chosen.append((TXN, b"", b"", b"", 0, scanned >= 0, inside))
@@ -396,7 +410,7 @@ def _put_one(store: Store, operations: list[Operation], parts: list[bytes]) -> N
 
 
 def _write_all(store: Store, txn: WriteTxn, operations: list[Operation], parts: list[bytes], tally: Tally) -> None:
-    """Run any operations at one revision."""
+    """Run any operations at one revision. With `store.is_apart`, ranges run in slices, so other requests get a turn."""
     revision = -1
     inner = b""
     for operation in operations:
