@@ -79,7 +79,8 @@ def _describe_member(texts: Texts, old: MemberStatus, host: MemberHost) -> list[
         return [Note("member.new", {"name": old.name})]
     if old.status is not None:
         return [Note("member.answers", {"name": old.name})]
-    items: list[Item] = [Note("member.silent", {"name": old.name, "reason": old.error})]
+    text_id = "member.silent" if old.error else "member.not-probed"  # A member that never started has no client URL.
+    items: list[Item] = [Note(text_id, {"name": old.name, "reason": old.error})]
     if host.is_certain and has_data(host) and not supervisor_of(host).pid():
         if (diagnosis := diagnose_member(host, texts)).is_fatal:
             items += [Note("member.exited", {}), *describe_diagnoses([diagnosis], has_way_out=True)]

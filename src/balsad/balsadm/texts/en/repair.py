@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-silent-first": "{name} is not healthy: {reason}. Pausing another member could cost the quorum, so nothing was changed. ¶First run: {next}",
     "problem.still-full": "The cluster refuses writes: {reason}. Delete keys and run `{next}`, or raise the quota.",
     "help.recover member": "Replace a failed member, keeping its name and address",
+    "member.not-probed": "{name} does not respond.",
     "member.silent": "{name} does not respond: {reason}",
     "member.startable": "Its process is not running, and it still has data. If it was stopped rather than failed, no repair is needed. To start it: {command}",
     "member.exited": "It has exited with an error. If that is not about its data, correct the cause instead: this repair keeps its settings.",

@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-silent-first": "{name} 不健康：{reason}。再暂停一个成员可能失去多数派，因此未做任何更改。¶请先运行：{next}",
     "problem.still-full": "集群拒绝写入：{reason}。请删除键后运行 `{next}`，或提高配额。",
     "help.recover member": "替换宕机的成员，保留其名称和地址",
+    "member.not-probed": "{name} 无响应。",
     "member.silent": "{name} 无响应：{reason}",
     "member.startable": "它的进程没有运行，数据仍在。如果它是被停止的而不是因故障退出，则无需修复。启动命令：{command}",
     "member.exited": "它因错误而退出。如果该错误与数据无关，请直接排除其原因：本次修复不会更改它的设置。",
