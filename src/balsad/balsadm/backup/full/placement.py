@@ -1,5 +1,9 @@
 """Assigns a new full backup to a timeline, by comparing its snapshot with the newest anchor in the target.
 
+A *timeline* is one unbroken history of a cluster; a restore begins another. An *anchor* has digests of the last stored
+revisions. A `Break` says why a snapshot is not proved to continue the timeline. Only the reasons in `DIVERGED` show
+another history; with any other, the backup stays on the timeline, but is not marked as continuous.
+
 read      before the snapshot is taken, so that everything in the catalog is older than the snapshot
 propose   after it: the current timeline if the snapshot may continue it, or else a planned one
 commit    after the restore test: stores a planned timeline, unless another process has started one meanwhile
@@ -41,6 +45,7 @@ class Placement:
     archive: Archive
     cluster: ClusterIdentity
     identities: Sequence[Any]
+    """The private keys that decrypt segments."""
     catalog: Catalog
     history: ClusterHistory
     anchor: Anchor
@@ -68,7 +73,11 @@ class Placement:
     def propose(
         self, draft: Manifest, snapshot: str, position: Position | None, is_v2_behind: Callable[[int], bool]
     ) -> Manifest:
-        """Add the anchor, and the existing or a planned timeline. `position` is None if the cluster has no quorum."""
+        """Add the anchor, and the existing or a planned timeline.
+
+        `position` is None if the cluster has no quorum. `is_v2_behind` says whether the cluster's v2 index is below
+        the given one.
+        """
         first = overlap_start(draft.revision, draft.compacted)
         term, index = (position.term, position.index) if position else (0, 0)
         anchor = make_anchor(draft.revision, _digests(snapshot, first, draft.revision), term, index)
@@ -86,7 +95,7 @@ class Placement:
             new_history = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
             cause = classify_break(difference, new_history, self.history, target, self.identities)
         planned = timelines.plan_timeline(self.history, self.cluster, cause, anchor, draft.time_ms)
-        return replace(draft, timeline=planned, is_continuous=True)
+        return replace(draft, timeline=planned, is_continuous=True)  # a first backup has no gap before it
 
     def _compare(
         self, current: StoredTimeline, draft: Manifest, snapshot: str, position: Position | None

@@ -10,12 +10,12 @@ from functools import partial
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, USAGE, NoResponse, Problem, Unreachable, unknown
 from balsad.balsadm.cli.diagnosis.health_report import (
-    around_deaths,
     fault_headline,
     findings_report,
     quoted_lines,
     redundancy_steps,
     state_headline,
+    with_exit_lines,
 )
 from balsad.balsadm.doctor.checks import CHECKS, HOSTS, RESOURCES, with_way_out_first
 from balsad.balsadm.doctor.health import Examination, examine
@@ -112,7 +112,7 @@ def doctor_report(
     `only_repair` leaves out the remedies of the warnings, so that the output ends with the repair.
     """
     found = findings_report(texts, findings, situation.copies)
-    lines = around_deaths(found.situation, facts, findings)
+    lines = with_exit_lines(found.situation, facts, findings)
     if situation.copies and facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.copy_report import describe_copies  # late: `status` imports this module
 

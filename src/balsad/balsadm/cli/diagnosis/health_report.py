@@ -28,6 +28,14 @@ _STATE_COLORS: Final = {
     ClusterState.AT_RISK: Color.WARNING,
     ClusterState.PARTLY_VISIBLE: Color.WARNING,
 }
+_MAY_ACCEPT_WRITES: Final = (
+    ClusterState.HEALTHY,
+    ClusterState.SINGLE,
+    ClusterState.DEGRADED,
+    ClusterState.AT_RISK,
+    ClusterState.PARTLY_VISIBLE,
+    ClusterState.UNKNOWN,
+)
 _SAID_BY_HEADLINE: Final = ("no-leader", "needs-operator")
 
 
@@ -46,9 +54,9 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
         "alarms": ", ".join(sorted({alarm for _, alarm in health.alarms})),
     }
     full = [member.name for member in facts.members if member.host.lacks_descriptors]
-    may_accept_writes = state in _STATE_COLORS or state is ClusterState.UNKNOWN
-    if full and may_accept_writes:
+    if full and state in _MAY_ACCEPT_WRITES:
         return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
+    # Healthy members prove nothing if the cluster has lost revisions, or a server outside it expects to be a member.
     has_all_voters = health.state in (ClusterState.HEALTHY, ClusterState.SINGLE)
     if has_all_voters and (facts.setback or facts.silent_callers):
         return Headline(Note("recover.serves.went-back" if facts.setback else "recover.serves", fields), Color.WARNING)
@@ -75,13 +83,13 @@ def fault_headline(texts: Texts, state: Headline, situation_id: str) -> Headline
     return state
 
 
-def below_headline(findings: Iterable[Finding]) -> list[Finding]:
+def without_headline_findings(findings: Iterable[Finding]) -> list[Finding]:
     """The findings and their symptoms, without those that the headline states."""
     parts = (part for cause in findings for part in (cause, *cause.symptoms))
     return [part for part in parts if part.id not in _SAID_BY_HEADLINE]
 
 
-def beside_copies(findings: Iterable[Finding], copies: Sequence[DataCopy]) -> list[Finding]:
+def without_findings_of_copies(findings: Iterable[Finding], copies: Sequence[DataCopy]) -> list[Finding]:
     """Without the finding that the description of these copies would repeat."""
     are_counted = any(copy.comparison is not None for copy in copies)
     return [finding for finding in findings if not (are_counted and finding.id == "data-elsewhere")]
@@ -90,11 +98,13 @@ def beside_copies(findings: Iterable[Finding], copies: Sequence[DataCopy]) -> li
 def quoted_lines(findings: Iterable[Finding]) -> set[str]:
     """The lines of the members' logs that these findings quote."""
     return {
-        evidence["reason"] for evidence in map(evidence_of, below_headline(findings)) if evidence.get("id") == "exited"
+        evidence["reason"]
+        for evidence in map(evidence_of, without_headline_findings(findings))
+        if evidence.get("id") == "exited"
     }
 
 
-def around_deaths(faults: Sequence[Item], facts: Facts, findings: Iterable[Finding]) -> list[Item]:
+def with_exit_lines(faults: Sequence[Item], facts: Facts, findings: Iterable[Finding]) -> list[Item]:
     """Add the lines with which members have died, unless the findings quote them.
 
     A line follows the cause that it confirms: damaged or missing data, or an obstacle. Any other line comes first.
@@ -116,12 +126,17 @@ def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[
         if isinstance(situation := finding.facts.get("situation"), Mapping):
             faults.append(finding)
             steps += way_out(texts, situation, finding.remedy, finding.otherwise)
-        elif finding.remedy:
-            (later if faults and finding.severity != "error" else steps).append(finding)
-        else:
+        elif not finding.remedy:
             without_remedy.append(finding)
+        elif faults and finding.severity != "error":
+            later.append(finding)  # a warning that is listed after a fault can wait for that repair
+        else:
+            steps.append(finding)
     return Report(
-        situation=[Indented(Faults(beside_copies(below_headline(faults), copies))), *without_remedy],
+        situation=[
+            Indented(Faults(without_findings_of_copies(without_headline_findings(faults), copies))),
+            *without_remedy,
+        ],
         next_steps=steps,
         later_steps=later,
     )

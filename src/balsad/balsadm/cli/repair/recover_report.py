@@ -10,13 +10,13 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cli.diagnosis.copy_report import describe_copies
 from balsad.balsadm.cli.diagnosis.health_report import (
-    around_deaths,
-    below_headline,
-    beside_copies,
     fault_headline,
     findings_report,
     quoted_lines,
     redundancy_steps,
+    with_exit_lines,
+    without_findings_of_copies,
+    without_headline_findings,
 )
 from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
@@ -37,6 +37,7 @@ class RecoverReport:
 
     def __init__(self, texts: Texts) -> None:
         self._texts = texts
+        # What was said so far. A fault's key is its `_identity`.
         self._headline: Headline | None = None
         self._causes: list[Item] = []
         self._copies: list[Item] = []
@@ -56,7 +57,7 @@ class RecoverReport:
             self._headline = headline
         new = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
         self._faults |= new
-        faults = Faults(beside_copies(new.values(), situation.copies))
+        faults = Faults(without_findings_of_copies(new.values(), situation.copies))
         if situation.question is Question.HISTORY and situation.action is not None:
             copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
         lines: list[Item] = [headline] if is_news else [Detail(headline)]
@@ -66,21 +67,21 @@ class RecoverReport:
         return Report(situation=[*lines, *copies, *_outdated_id(facts, situation)])
 
     def _with_new_deaths(self, faults: Item, facts: Facts) -> list[Item]:
-        new = [item for item in around_deaths([faults], facts, self._faults.values()) if item not in self._causes]
+        new = [item for item in with_exit_lines([faults], facts, self._faults.values()) if item not in self._causes]
         self._causes += [item for item in new if item is not faults]
         return new
 
     def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
-        diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
+        diagnoses = [item for item in facts.diagnoses if _should_show(item, situation, has_failed=has_failed)]
+        # Neither a log line that a fault quotes nor a command that the report advises anyway is repeated.
         known = {*quoted_lines(self._faults.values()), situation.command, persisting(facts, situation).command}
         has_way_out = not has_failed or bool(situation.otherwise)
         causes = describe_diagnoses(diagnoses, has_way_out=has_way_out, known=known)
         new = [item for item in causes if item not in self._causes]
         self._causes += new
-        is_located = (
-            persisting(facts, situation).facts.get("variant") == "setting"
-        )  # that says more than any explanation
-        return list(map(Detail, new)) if is_located else new
+        # The name of a wrong setting says more than any explanation of the log.
+        names_setting = persisting(facts, situation).facts.get("variant") == "setting"
+        return list(map(Detail, new)) if names_setting else new
 
     def _new_copies(self, facts: Facts, choices: Sequence[DataCopy]) -> list[Item]:
         earlier, self._copies = self._copies, describe_copies(facts.copies, choices)
@@ -90,7 +91,7 @@ class RecoverReport:
         """The heading of a plan. `command` would run that repair alone."""
         runs = Note("recover.runs", {"command": command})
         plan: list[Item] = [runs if is_dry_run else Detail(runs)]
-        reason, *others = self.choices(situation)
+        reason, *others = self.choices(situation)  # the first choice is this repair, with its reason
         if situation.id in _WITHOUT_FINDING:
             plan.append(replace(reason, command=""))
         elif (text_id := f"repair.{action.command}") in self._texts:
@@ -138,8 +139,9 @@ class RecoverReport:
         if not has_changed and not has_errors:
             lines.append(Note("recover.may-lack-keys" if facts.may_lack_keys else "recover.nothing", {}))
         backups = facts.backup_health.backups if facts.backup_health else ()
-        has_v2_keys = any(backup.manifest.v2 for backup in backups[:1])
-        if all(member.revision == 1 for member in facts.responding) and not has_v2_keys:
+        has_v2_keys = any(backup.manifest.v2 for backup in backups[:1])  # the newest backup
+        is_never_written = all(member.revision == 1 for member in facts.responding)  # etcd begins at revision 1
+        if is_never_written and not has_v2_keys:
             lines.append(Note("recover.never-written", {}))
 
         steps = [*found.next_steps, *redundancy_steps(facts)]
@@ -151,7 +153,7 @@ class RecoverReport:
 
 
 def errors_in(findings: Sequence[Finding]) -> list[Finding]:
-    return [finding for finding in below_headline(findings) if finding.severity == "error"]
+    return [finding for finding in without_headline_findings(findings) if finding.severity == "error"]
 
 
 def persisting(facts: Facts, situation: Situation) -> Situation:
@@ -184,14 +186,14 @@ def _identity(finding: Finding) -> Hashable:
     return finding.key, finding.facts.get("state"), finding.facts.get("other")
 
 
-def _explains(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
+def _should_show(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
     """Whether to show a member's diagnosis with this situation."""
-    is_explained = situation.id is SituationId.UNFORMED and situation.facts["variant"] not in (
+    has_known_cause = situation.id is SituationId.UNFORMED and situation.facts["variant"] not in (
         "error",
         "rejected",
         "apart",
     )
-    if situation.id is SituationId.CLONE or is_explained:  # its log shows only symptoms, and their advice leads away
+    if situation.id is SituationId.CLONE or has_known_cause:  # its log shows only symptoms, and their advice leads away
         return False
     if situation.id is SituationId.BLOCKED and not has_failed:  # its host has shown more than a line's explanation
         return False

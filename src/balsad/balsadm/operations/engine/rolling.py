@@ -52,6 +52,8 @@ BACKUP: Final = "before.db"
 _RESTARTING: Final = "restarting"
 """The journal fact that names the member whose restart has begun."""
 _VERIFIED: Final = "verified_backup"
+_CLAIM_MARGIN_S: Final = 300
+"""Added to the time for a member's restart and its undo, during which the restart is claimed as planned."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +65,11 @@ class VerifiedBackup:
     hash: int
     compacted: int
     keys: int
+
+
+def _step_id(change: MemberChange, phase: str) -> str:
+    """KIND:PHASE:MEMBER, which `restarting_member` parses."""
+    return f"{'roll-change' if change.files else 'roll-restart'}:{phase}:{change.host.name}"
 
 
 def restarting_member(journal: Journal) -> str:
@@ -159,7 +166,7 @@ class RollingOperation(Operation[P]):
         steps = []
         for number, change in enumerate(changes):
             name, finished = change.host.name, [earlier.host.name for earlier in changes[:number]]
-            step_id = f"{'roll-change' if change.files else 'roll-restart'}:{phase}:{name}"
+            step_id = _step_id(change, phase)
             places = {"member": name, "host": change.host.place}
             is_observed = not number and (len(changes) > 1 or bool(change.files))
             roll = partial(self._roll, change, step_id, finished, is_observed=is_observed)
@@ -194,6 +201,7 @@ class RollingOperation(Operation[P]):
         members, path = self.await_ready(), self.journal.path(BACKUP)
         source, leader = members[0], members[-1]
         save_snapshot(self.cluster, source, path)
+        revision = min(source.revision, leader.revision)  # both have it
 
         def leader_hash() -> LiveHash | None:
             with suppress(CompactedError):
@@ -203,7 +211,6 @@ class RollingOperation(Operation[P]):
                 return LiveHash(leader.name, live.hash, live.compact_revision)
             return None
 
-        revision = min(source.revision, leader.revision)
         live = leader_hash()
         with closing(RestoreTest()) as restore_test:
             verdict = restore_test.run(path, revision if live else 0, lambda: live, {})
@@ -225,7 +232,8 @@ class RollingOperation(Operation[P]):
         name, members, runtime = change.host.name, self.cluster.probe_if_up(), self.runtime
         if self.journal.facts.get(_RESTARTING) != step_id:
             self._require_restartable(change, members)
-        runtime.claim.restarting(name, duration_s=2 * change.timeout_s + 300, outage=not _survives_restart(members))
+        duration_s = 2 * change.timeout_s + _CLAIM_MARGIN_S
+        runtime.claim.restarting(name, duration_s=duration_s, outage=not _survives_restart(members))
         if any(member.name == name and member.role == "leader" for member in members):
             transfer_leadership(self.cluster, name, preferred=finished)
             runtime.refuse_overtaken()
@@ -290,6 +298,13 @@ class RollingOperation(Operation[P]):
             supervisor_of(change.host).start()  # never leave a unit stopped or a manifest moved aside
 
     def _reconfigure(self, change: MemberChange, *, undo: bool = False) -> None:
-        stamp, restores = change.reverses or self.journal.stamp, undo != bool(change.reverses)
+        """Write the member's new files and restart it, or with `undo` return to the files from before this roll.
+
+        A rollback of an earlier roll has that roll's stamp in `reverses`. It runs the earlier change backward, so its
+        own undo runs that change forward again.
+        """
+        is_rollback = bool(change.reverses)
+        stamp = change.reverses or self.journal.stamp
+        restores = not undo if is_rollback else undo
         self.cluster.disconnect()
         supervisor_of(change.host).reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)

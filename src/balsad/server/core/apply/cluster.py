@@ -71,10 +71,19 @@ def note_start(cluster: Cluster) -> None:
 
 
 class ClusterApplier:
+    """A starting member replays its log from the last snapshot. An entry `is_new` if the backend does not have it yet.
+
+        is_new   members were read from   effect of the entry on members and versions
+        yes      anywhere                 in memory, and in the backend (`apply_v3`)
+        no       the snapshot             in memory only
+        no       the backend              none: it is reflected already
+
+    The v2 tree always comes from the snapshot, so every v2 request is applied to it.
+    """
+
     def __init__(self, config: ServerConfig, booted: Booted, clock: Clock, listener: ClusterListener) -> None:
         """`clock` only shows how long a v2 key has left; it decides nothing."""
-        # The members may already reflect the backend's last entry; entries up to that one do not change them.
-        self._is_ahead = booted.members_from_db
+        self._are_members_from_db = booted.members_from_db
         self._config = config
         self.cluster = booted.cluster
         self.tree = booted.tree
@@ -86,11 +95,14 @@ class ClusterApplier:
         self.expired_at_once = EXPIRED_AT_ONCE
         self._expiry: Iterator[bytes] | None = None
 
+    def _is_reflected(self, is_new: bool) -> bool:
+        return self._are_members_from_db and not is_new
+
     def apply_request(self, field: str, request: Any, is_new: bool) -> Result | None:
         """Apply an InternalRaftRequest about the cluster; None for any other request."""
         if field not in _CLUSTER_FIELDS:
             return None
-        if self._is_ahead and not is_new:
+        if self._is_reflected(is_new):
             return b""
         if field == "cluster_version_set":
             self._set_version(request.ver, is_new)
@@ -119,13 +131,13 @@ class ClusterApplier:
         """Validate a conf change, then apply it to raft and the membership, or report its refusal to raft."""
         if isinstance(change, ConfChangeV2):
             return b"", apply_to_raft(change)
-        if self._is_ahead and not is_new:
-            change.node_id = 0
+        if self._is_reflected(is_new):
+            change.node_id = 0  # Raft ignores a change without a node.
             return b"", apply_to_raft(change)
         try:
             self.cluster.validate(change)
         except RequestError as refusal:
-            change.node_id = 0
+            change.node_id = 0  # Raft ignores a change without a node.
             return without_frames(refusal), apply_to_raft(change)
         conf_state = apply_to_raft(change)
         outcome = self.cluster.apply(change, apply_v3=is_new)
@@ -165,7 +177,7 @@ class ClusterApplier:
         if is_new and request.method == "SYNC" and self.tree.current_index - before == self.expired_at_once:
             self._expiry = self._expire(request)
         self.last_v2_failed = isinstance(outcome, (V2Error, RequestError))
-        if self._is_ahead and not is_new and isinstance(outcome, (MemberAttributesPut, ClusterVersionPut)):
+        if self._is_reflected(is_new) and isinstance(outcome, (MemberAttributesPut, ClusterVersionPut)):
             return request.id, b""
         if isinstance(outcome, MemberAttributesPut):
             self._set_attributes(outcome.member_id, decode_attributes(outcome.value), is_new)
@@ -187,7 +199,7 @@ class ClusterApplier:
             expired = self.tree.current_index - before
 
     def take_expiry(self) -> Iterator[bytes] | None:
-        """The remaining work of the SYNC that was just applied, if any."""
+        """The remaining work of the SYNC that was just applied, if any. It must end before the next entry."""
         expiry, self._expiry = self._expiry, None
         return expiry
 

@@ -14,6 +14,11 @@ applied between the write and its sync:
 The event loop runs nothing else in between, so no client sees data that is not durable. If the sync fails, the listener
 drops all connections at once, without those responses, and the backend commits nothing more.
 
+A save ends in one of two ways, and `_in_save` tells `_on_saved` which:
+
+    fast disk   `wal.save` calls `_on_saved` before it returns; `_work` then finishes the Ready and continues its loop
+    slow disk   `_work` returns with `_saving` set; a later `_on_saved` finishes the Ready and resumes the work
+
 While the backend's budget is full, no entries are proposed or applied; the transport limits the requests that wait.
 """
 
@@ -123,11 +128,11 @@ class Driver:
         self._backlog = Backlog(node, booted.log_storage, applier, config)
         self._is_backend_full = False
         self._changes: list[tuple[ConfChange, Pending]] = []  # changes of membership that wait for a leader
-        self._scheduled = False
-        self._stirred = True  # whether the RawNode may have a new Ready
+        self._scheduled = False  # whether the event loop will call `drain`
+        self._may_have_ready = True  # saves calls of `node.has_ready`
         self._now = 0.0  # when `drain` was scheduled
         self._are_few = False  # whether few requests are in progress
-        self._saving: Ready | None = None
+        self._saving: Ready | None = None  # the Ready that is being written to the WAL
         self._in_save = False  # whether `_work` itself continues after the save
         self._after_save: list[Callable[[], None]] = []
         self.steps = ApplySteps(applier, self.waiting, applied=self._notify_applied, flush=flush, failed=self._give_up)
@@ -222,7 +227,7 @@ class Driver:
 
     def wake(self) -> None:
         """Check for a Ready in the next iteration, after a change in the RawNode."""
-        self._stirred = True
+        self._may_have_ready = True
         if not self._scheduled and not self._stopped:
             self._schedule()
 
@@ -289,10 +294,10 @@ class Driver:
                 "the leader's process has exited; starting an early election",
                 extra={"leader-member-id": format_id(member_id), "turn": turn},
             )
-            self._loop.call_later(turn * self._tick_s, self._succeed, term)
+            self._loop.call_later(turn * self._tick_s, self._stand_as_successor, term)
         self.wake()
 
-    def _succeed(self, term: int) -> None:
+    def _stand_as_successor(self, term: int) -> None:
         if not self._stopped:
             self.node.succeed(term)
             self.wake()
@@ -315,12 +320,13 @@ class Driver:
         self._listener.on_failure(error)
 
     def _work(self) -> None:
+        """Each round proposes what is due, then saves and finishes one Ready."""
         node = self.node
         while True:
             if self.read_index.is_due:
                 self.read_index.ask(self._clock.monotonic())
-                self._stirred = True
-            if self._stirred and node.has_ready():
+                self._may_have_ready = True
+            if self._may_have_ready and node.has_ready():
                 # With a slow disk, propose first: followers get the new commit index together with the new entries, and
                 # committed entries are applied during the save. With a fast disk, apply and respond first.
                 if self._inbox.entries and not self.wal.is_inline and node.leads and not node.commits_alone(node.term):
@@ -329,7 +335,7 @@ class Driver:
                     # Other members' entries may keep this one busy for any time.
                     self._propose_gathered()
             else:
-                self._stirred = False
+                self._may_have_ready = False
                 # All committed entries are now applied and have their responses: save the next batch. Without a leader
                 # the requests wait here until there is one, or they time out.
                 if not self._inbox.entries or not self.leader:
@@ -340,7 +346,7 @@ class Driver:
                 if not self._propose_gathered():
                     break
             ready = node.ready()
-            self._stirred = True
+            self._may_have_ready = True
             for event in ready.events:
                 log_event(raft_log, event)
             self._in_save = True
@@ -431,7 +437,7 @@ class Driver:
         if hard_state is not None:
             self._written = hard_state
         self._saving = ready
-        self.wal.save(hard_state, entries, True, self._on_saved, meanwhile)
+        self.wal.save(hard_state, entries, must_sync=True, done=self._on_saved, meanwhile=meanwhile)
         committed = ready.committed_entries
         if committed and ready.snapshot is None and self._is_saving():
             # Apply the entries that were already on disk, and respond.
@@ -486,6 +492,7 @@ class Driver:
         late_messages = ready.messages if not self.is_leader or ready.only_commits else []
         # A leader responds to its clients before followers learn what is committed, but a removed member must still
         # learn it. A follower applies membership changes first, or votes of removed members could count.
+        # So the messages go first on a leader with a change of members, and on a follower without one.
         if late_messages and self.is_leader == changes_members(committed):
             self._send(late_messages)
             late_messages = []
@@ -540,7 +547,7 @@ class Driver:
         if self.hard_state == self._written or self._saving is not None or self._stopped:
             return
         self._written = self.hard_state
-        self.wal.save(self.hard_state, [], False, None)
+        self.wal.save(self.hard_state, [], must_sync=False)
 
     def expect_rush(self) -> None:
         """Announce large writes to the disk besides the log; repeat the call while they continue."""
@@ -560,4 +567,4 @@ class Driver:
                 pending.resolve(StoppedError())
             self.flush()
             if self.hard_state != self._written and self._saving is None:
-                self.wal.save(self.hard_state, [], True, None)
+                self.wal.save(self.hard_state, [], must_sync=True)

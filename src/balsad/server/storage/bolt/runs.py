@@ -5,6 +5,9 @@
 A file that was filled at once has long runs. Otherwise a run may be a single leaf.
 
 Leaves with large values are not copied. Only their headers and element tables are read: see `LargeLeaves`.
+
+    page      id u64, flags u16, count u16, overflow u32; then `count` elements; then the keys and values
+    element   flags, distance from the element to its key, key size, value size: each u32
 """
 
 from __future__ import annotations
@@ -32,6 +35,10 @@ from balsad.server.storage.bolt.tree import LARGE_ITEMS_MAX, ItemBatch, View
 RUN_PAGES_MAX: Final = 128
 SPARSE_BYTES: Final = 32 << 10
 """Skipping this many bytes on the disk takes less time than reading them with the kernel's read-ahead."""
+_FIRST_DATA_PAGE: Final = 2
+"""Pages 0 and 1 are the meta pages."""
+_FLAGS_AT: Final = 8
+_COUNT_AT: Final = 10
 _TABLE_END_MAX: Final = HEADER_SIZE + ELEMENT_SIZE * LARGE_ITEMS_MAX
 _headers: Final[dict[int, struct.Struct]] = {}
 
@@ -102,7 +109,7 @@ class LargeLeaves(LeafRun):
 
     def _add(self, page_id: int, end_page: int) -> int:
         """Add the items of a leaf; returns its length in pages, or 0 if it has to be read and checked whole."""
-        if not 2 <= page_id < end_page:
+        if not _FIRST_DATA_PAGE <= page_id < end_page:
             return 0
         base = page_id * self._page_size
         head = self.mapping[base : base + _TABLE_END_MAX]
@@ -113,7 +120,8 @@ class LargeLeaves(LeafRun):
         table: tuple[int, ...] = u32_table(4 * count).unpack_from(head, HEADER_SIZE)
         start = end = HEADER_SIZE + ELEMENT_SIZE * count
         for at in range(0, 4 * count, 4):
-            if table[at] or HEADER_SIZE + 4 * at + table[at + 1] != end:
+            flags, key_distance = table[at], table[at + 1]
+            if flags or HEADER_SIZE + 4 * at + key_distance != end:
                 return 0  # a bucket, or a hole between items
             end += table[at + 2] + table[at + 3]
         if end > (overflow + 1) * self._page_size:
@@ -148,13 +156,14 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
     # Pages still to read, by levels of the tree, the next one last.
     levels = [[bucket.root]]
     are_leaves = [False]
-    left = high_water
+    pages_left = high_water  # a sound tree has no more pages than the file, so this detects a cycle
     while levels:
         ids = levels[-1]
         if not ids:
             levels.pop()
             are_leaves.pop()
             continue
+        # First try a run of ordinary leaves, then large leaves, and last a single page of any kind.
         page_id = ids.pop()
         count = 1
         if are_leaves[-1]:
@@ -162,13 +171,13 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
                 ids.pop()
                 count += 1
         data = b""
-        if page_id not in view.branches and page_id >= 2 and page_id + count <= high_water:
+        if page_id not in view.branches and page_id >= _FIRST_DATA_PAGE and page_id + count <= high_water:
             data = read(count * page_size, page_id * page_size)
         length = _leading_leaves(data, page_id, count, page_size)
-        # The other pages come later.
+        # Put back the pages that are not part of this run.
         ids.extend(range(page_id + count - 1, page_id + max(length, 1) - 1, -1))
-        left -= max(length, 1)
-        if left < 0:
+        pages_left -= max(length, 1)
+        if pages_left < 0:
             raise view.broken(page_id, "every page once in a tree", "a page that leads back to itself")
         if length:
             are_leaves[-1] = True
@@ -184,11 +193,11 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
         large.take(ids)
         if large.page_ids:
             are_leaves[-1] = True
-            left -= len(large.page_ids) - 1
+            pages_left -= len(large.page_ids) - 1
             yield large
             continue
         page = view.page(ids.pop())
-        if page[8] == BRANCH:
+        if page[_FLAGS_AT] == BRANCH:
             levels.append(view.branch(page_id).pages[::-1])
             are_leaves.append(False)
         else:
@@ -248,7 +257,7 @@ class _Offsets:
         value_sizes: list[int] = []
         is_usual = True
         for base in range(0, len(data), self._page_size):
-            count = data[base + 10] | data[base + 11] << 8
+            count = data[base + _COUNT_AT] | data[base + _COUNT_AT + 1] << 8
             table = data[base + HEADER_SIZE : base + HEADER_SIZE + ELEMENT_SIZE * count]
             if table != self._table:
                 self._read(data[base : base + self._page_size], table, count)
@@ -262,7 +271,7 @@ class _Offsets:
     def _find_buckets(self, data: bytes) -> None:
         for base in range(0, len(data), self._page_size):
             first = base + HEADER_SIZE
-            end = first + ELEMENT_SIZE * (data[base + 10] | data[base + 11] << 8)
+            end = first + ELEMENT_SIZE * (data[base + _COUNT_AT] | data[base + _COUNT_AT + 1] << 8)
             if BUCKET_FLAG in data[first:end:ELEMENT_SIZE]:
                 self.are_plain = False
 
