@@ -40,10 +40,9 @@ TXN = 'ver("city") = "0"\n\nput city 東京\u00a0都\nput "two words" "a b"\n\n\
     [
         str.encode,
         lambda text: text.encode("utf-8-sig"),
-        lambda text: text.replace("\n", "\r\n").encode("utf-16"),
         lambda text: text.replace("\n", "\r\n").encode(),
     ],
-    ids=["as it is", "UTF-8 with a mark", "UTF-16 of Windows", "line ends of Windows"],
+    ids=["as it is", "UTF-8 with a mark", "line ends of Windows"],
 )
 def test_a_txn_stores_the_same_data_from_every_input_format(member: Member, encode: Callable[[str], bytes]) -> None:
     done = etcdctl(member, "txn", typed=encode(TXN))
@@ -53,6 +52,13 @@ def test_a_txn_stores_the_same_data_from_every_input_format(member: Member, enco
         assert v3.range(b"city").kvs[0].value.decode() == "東京\u00a0都"
         assert v3.range(b"two words").kvs[0].value == b"a b"
         v3.delete(b"\0", range_end=b"\0")
+
+
+def test_a_txn_in_utf_16_is_refused(member: Member) -> None:
+    done = etcdctl(member, "txn", typed=TXN.encode("utf-16"))
+
+    assert done.returncode != 0
+    assert done.stderr == b"Error: standard input is not UTF-8: save its file as UTF-8\n"
 
 
 @pytest.mark.parametrize(
