@@ -31,7 +31,10 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     known = [*detected.initial_endpoints, *_on_other_hosts(others, own_url)]
     own, reports, _ = _ask(connection, detected, console, known)
     if not reports:
-        callers = find_callers(detected.peer_urls, is_running=detected.is_running)
+        is_emptied_control_plane = bool(detected.load_balancer) and not detected.has_data
+        callers = find_callers(
+            detected.peer_urls, is_running=detected.is_running, may_be_restarting=is_emptied_control_plane
+        )
         urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
         own, reports, responding = _ask(connection, detected, console, urls)
         if not reports and (silent := [host for host in callers if host not in responding]):

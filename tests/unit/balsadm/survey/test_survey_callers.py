@@ -5,6 +5,7 @@ from ipaddress import ip_address
 
 import pytest
 
+from balsad.balsadm.survey.member_search import callers
 from balsad.balsadm.survey.member_search.callers import remote_addresses
 
 
@@ -23,3 +24,15 @@ def test_only_incoming_connections_count(own, caller, expected):
     outgoing = f"1: {as_in_table(own, 50001)} {as_in_table(caller, 2380)} 01"
 
     assert list(remote_addresses(f"sl local_address rem_address st\n{incoming}\n{outgoing}\n", 2380)) == [expected]
+
+
+@pytest.mark.parametrize(("may_be_restarting", "expected"), [(True, ["10.0.0.2"]), (False, [])])
+def test_callers_are_found_once_a_starting_member_listens(monkeypatch, may_be_restarting, expected):
+    tables = iter([[], ["10.0.0.2"]])
+    monkeypatch.setattr(callers, "_connected_to", lambda port: next(tables))
+    monkeypatch.setattr(callers, "_listen_briefly", lambda host, port: [])
+    monkeypatch.setattr(callers, "_START_S", 0)
+
+    found = callers.find_callers(["https://10.0.0.1:2380"], is_running=True, may_be_restarting=may_be_restarting)
+
+    assert found == expected

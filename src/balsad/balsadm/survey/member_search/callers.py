@@ -26,11 +26,24 @@ from balsad.balsadm.hosts.model.host import hostname_of
 
 _LISTEN_S: Final = 0.5
 _CONNECT_S: Final = 1.5
+_START_S: Final = 2.0
+"""After this time, a process that was starting listens or has exited."""
 _CALLERS_MAX: Final = 16
 
 
-def find_callers(peer_urls: Iterable[str], *, is_running: bool) -> list[str]:
-    """List the IP addresses of other machines that connect to these URLs. They need not be members."""
+def find_callers(peer_urls: Sequence[str], *, is_running: bool, may_be_restarting: bool = False) -> list[str]:
+    """List the IP addresses of other machines that connect to these URLs. They need not be members.
+
+    A member in a crash loop may run without listening, or exit meanwhile. `may_be_restarting` allows a second search.
+    """
+    callers = _present_callers(peer_urls, is_running=is_running)
+    if not callers and may_be_restarting:
+        time.sleep(_START_S)
+        callers = _present_callers(peer_urls, is_running=False)
+    return callers
+
+
+def _present_callers(peer_urls: Iterable[str], *, is_running: bool) -> list[str]:
     callers: list[str] = []
     for url in peer_urls:
         host, port = hostname_of(url), address_of(url).rpartition(":")[2]
