@@ -22,6 +22,7 @@ from tests.kit.waiting import wait_until
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 PATHS = {
     "Secret": "/api/v1/namespaces/kube-system/secrets",
+    "ConfigMap": "/api/v1/namespaces/kube-system/configmaps",
     "CronJob": "/apis/batch/v1/namespaces/kube-system/cronjobs",
     "Deployment": "/apis/apps/v1/namespaces/kube-system/deployments",
     "Pod": "/api/v1/namespaces/kube-system/pods",
