@@ -6,6 +6,7 @@ import shutil
 import time
 import tomllib
 from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,7 @@ from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.protection.draft import begin, finish
 from balsad.balsadm.backup.protection.keys import choose_keys
 from balsad.balsadm.backup.protection.publication import plan_publications
-from balsad.balsadm.backup.protection.sheet import refresh_sheet, second_guard_command
+from balsad.balsadm.backup.protection.sheet import refresh_sheet, second_guard_command, second_guard_user
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.config.cluster_file import KnownCluster, toml_of
@@ -367,6 +368,28 @@ def test_the_advised_second_guard_has_the_key_the_channels_and_the_metrics_file(
     assert plan >= {f"backup.recipients = {recipient}", "guard.notify.chat.form = slack"}
     assert f"backup.metrics-file = {tmp_path}/balsad.prom" in planned("--target=one", "--like=first.toml") & plan
     assert "secret-token" not in command + "".join(plan)
+
+
+def test_the_advised_second_guard_logs_in_unless_its_own_certificate_will_do(config, tmp_path):
+    def advised_user(**settings):
+        first = KnownCluster(name="prod", path=str(config), settings={"backup": {"target": "one"}, **settings})
+        with closing(guard_context().session) as session:
+            command = second_guard_command(first, "first.toml", second_guard_user(session, first))
+        return dict(pairwise(shlex.split(command))).get("--user")
+
+    created = str(tmp_path / "pki" / "prod" / "client.pem")
+    assert advised_user(user="backup") == "backup"
+    assert advised_user(cert=created) is None
+    with Member() as member:
+        member.call(lambda client: client.auth.user_add("root", "secret"))
+        member.call(lambda client: client.auth.user_grant_role("root", "root"))
+        member.call(lambda client: client.auth.enable())
+        (tmp_path / "password").write_text("secret")
+        login = {"endpoints": [member.endpoint], "user": "root", "password-file": str(tmp_path / "password")}
+        config.write_text(toml_of("prod", login))
+
+        assert advised_user(cert=created) == "root"
+        assert advised_user(cert="/etc/etcd/pki/member.pem") is None
 
 
 def test_a_replaced_key_stays_replaced_in_a_new_target(units, config, recipient):

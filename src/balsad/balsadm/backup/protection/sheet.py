@@ -12,6 +12,7 @@ from typing import Any, Final
 from balsad.balsadm.backup.configuration.policy import public_policy
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.files import PUBLIC_FILE
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cluster.member_records import Membership
@@ -126,7 +127,18 @@ def _target_flags(store: Mapping[str, Any]) -> list[str]:
     return ["--target", redact(store["target"]), *options]
 
 
-def second_guard_command(cluster: KnownCluster, location: str) -> str:
+def second_guard_user(session: ClusterSession, cluster: KnownCluster) -> str:
+    """The user as whom another member's host must log in; empty if the certificate that it finds there should do."""
+    if user := cluster.text("user"):
+        return user
+    # Only this machine has a certificate beside its cluster file, such as that of `cluster create`.
+    if Path(cluster.text("cert")).is_relative_to(Path(cluster.path).absolute().parent):
+        with suppress(Problem):
+            return "root" if session.call(session.client.auth.status(timeout=session.timeout_s)).enabled else ""
+    return ""
+
+
+def second_guard_command(cluster: KnownCluster, location: str, user: str = "") -> str:
     """For another member's host. It takes the policy from the target, and the channels from the file at `location`."""
     store = cluster.backup
     public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
@@ -136,6 +148,8 @@ def second_guard_command(cluster: KnownCluster, location: str) -> str:
         options += (f"--recipient={recipient}" for recipient in store.get("recipients", ()))
     if path := store.get("metrics-file"):
         options += ["--metrics-file", path]
+    if user:
+        options += ["--user", user]
     return command_line("balsadm", "protect", cluster.name, *_target_flags(store), *options, "--like", location)
 
 

@@ -26,7 +26,7 @@ from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.backup.protection.draft import Draft, begin, read_catalog
 from balsad.balsadm.backup.protection.keys import backups_of_other_keys, last_expiry
 from balsad.balsadm.backup.protection.publication import Publication, plan_publications
-from balsad.balsadm.backup.protection.sheet import recovery_sheet, second_guard_command
+from balsad.balsadm.backup.protection.sheet import recovery_sheet, second_guard_command, second_guard_user
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
@@ -108,7 +108,9 @@ def run(context: Context) -> None:
     if has_channels and is_needed:
         guard.test(context)
     partners, findings = review_guards(context, policies, observed)
-    has_other_hosts = len(members.members) > 1 and cluster.settings.get("kubernetes") is None
+    second_guard = ""
+    if len(members.members) > 1 and cluster.settings.get("kubernetes") is None:
+        second_guard = second_guard_command(cluster, own_location(path, members), second_guard_user(session, cluster))
     first, manifests = policies[0], [own.backup.manifest for own in observed]
     protection = Protection(
         name=cluster.name,
@@ -122,7 +124,7 @@ def run(context: Context) -> None:
         lacks_v2=any(manifest.left_out for manifest in manifests),
         has_channels=has_channels,
         partners=[record.host for record in partners],
-        second_guard=second_guard_command(cluster, own_location(path, members)) if has_other_hosts else "",
+        second_guard=second_guard,
         findings=[
             *unadopted,
             *_old_keys(draft, identity, policies),
