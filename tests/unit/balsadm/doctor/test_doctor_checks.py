@@ -301,6 +301,13 @@ def test_the_remedy_for_a_restored_cluster_updates_the_recorded_id() -> None:
     assert (finding.id, str(finding.remedy)) == ("cluster-mismatch", 'id = "c1"')
 
 
+def test_a_new_id_during_an_open_repair_is_not_blamed_on_a_manual_restore() -> None:
+    facts = replace(HEALTHY, recorded_id="c0", repair=OpenRepair(id="20261218-prod", is_running=False))
+    (finding,) = diagnose(facts, ["cluster-mismatch"])
+
+    assert (finding.facts["variant"], str(finding.remedy)) == ("repair", "balsadm recover resume")
+
+
 def test_the_remedy_for_a_foreign_endpoint_is_to_remove_it_from_the_list() -> None:
     endpoints = ("https://10.0.0.31:2379", "https://10.0.0.32:2379", "https://10.9.9.9:2379")
     (finding,) = diagnose(replace(HEALTHY, endpoints=endpoints, foreign_endpoints={endpoints[2]: "c2"}))

@@ -124,6 +124,8 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
         elif any(unread.source == "backups" and unread.is_fault for unread in facts.unread):
             remedy, otherwise = balsadm("backup check"), remedy
             fields["variant"] = "unread"
+        elif facts.repair is not None:
+            fields["variant"] = "repair"  # `defer_to_repair` replaces the remedy
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
 
 

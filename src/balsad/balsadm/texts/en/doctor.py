@@ -110,6 +110,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cluster-mismatch": "{about} belongs to cluster {found}, not to {wanted}.",
     "finding.cluster-mismatch.recorded": "{about} now has the cluster ID {found}, but this machine's cluster file has {wanted}. No readable host has a record that balsadm made it. ¶If you restored it manually, set this under [clusters.{about}] in that file:",
     "finding.cluster-mismatch.recorded.behind": "{about} now has the cluster ID {found} instead of {wanted}, and is behind its backups. If that is intended, set the new `id` in this machine's cluster file. ¶If it has lost its data:",
+    "finding.cluster-mismatch.recorded.repair": "{about} now has the cluster ID {found}, but this machine's cluster file has {wanted}. A repair may have changed it. ¶That repair must end first:",
     "finding.cluster-mismatch.recorded.unread": "{about} now has the cluster ID {found} instead of {wanted}. Its backups cannot be read, so it is unknown whether it has lost data. ¶Before you set the new `id` in this machine's cluster file, make them readable:",
     "finding.cluster-mismatch.endpoint": "{about} belongs to cluster {found}, not to {wanted}. ¶Correct the endpoints; in the cluster file, set:",
     "finding.name-mismatch": "{place} has the name {about}, but the member list has {wanted}. ¶The correct line is:",

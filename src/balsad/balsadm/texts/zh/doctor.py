@@ -110,6 +110,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cluster-mismatch": "{about} 属于集群 {found}，而不是 {wanted}。",
     "finding.cluster-mismatch.recorded": "{about} 的集群 ID 现在是 {found}，但本机的集群文件中是 {wanted}。可读取的主机上都没有 balsadm 创建它的记录。¶如果你手动恢复过它，请在该文件的 [clusters.{about}] 下设置：",
     "finding.cluster-mismatch.recorded.behind": "{about} 的集群 ID 现在是 {found} 而不是 {wanted}，并且落后于它的备份。如果这是有意的，请在本机的集群文件中设置新的 `id`。¶如果它丢失了数据：",
+    "finding.cluster-mismatch.recorded.repair": "{about} 的集群 ID 现在是 {found}，但本机的集群文件中是 {wanted}。这可能是一次修复造成的。¶请先让该修复结束：",
     "finding.cluster-mismatch.recorded.unread": "{about} 的集群 ID 现在是 {found} 而不是 {wanted}。无法读取它的备份，因此不能确定它是否丢失了数据。¶在本机的集群文件中设置新的 `id` 之前，请先使备份可读：",
     "finding.cluster-mismatch.endpoint": "{about} 属于集群 {found}，而不是 {wanted}。¶请更正端点；在集群文件中设置：",
     "finding.name-mismatch": "{place} 中的名称是 {about}，而成员列表中是 {wanted}。¶正确的写法：",
