@@ -96,7 +96,8 @@ def test_bash_completes(line: list[str], found: list[str], tmp_path: Path) -> No
     (tmp_path / "snap of today.db").touch()
     name = line[0]
     tool = tmp_path / name
-    code = f"import sys; sys.argv[0] = '{name}'; from balsad.ctl.{name} import main; main()"
+    module = "balsad.balsadm.cli" if name == "balsadm" else f"balsad.ctl.{name}"
+    code = f"import sys; sys.argv[0] = '{name}'; from {module} import main; main()"
     tool.write_text(f'#!/bin/sh\nexec "{sys.executable}" -c "{code}" "$@"\n')
     tool.chmod(0o755)
     words = " ".join(f"'{word}'" for word in [str(tool), *line[1:]])
