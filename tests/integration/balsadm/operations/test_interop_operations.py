@@ -181,6 +181,15 @@ def test_a_dead_holder_is_waited_out_and_cannot_resume_afterwards(single):
     assert locks(single) == []
 
 
+def test_an_overtaken_restore_is_not_advised_again(single):
+    assert balsadm("backup", "run").code == 0
+    kill_at(2, "restore latest")
+
+    run_elsewhere(single, "restart")
+
+    assert run("recover abandon")["next"] == ["balsadm recover"]
+
+
 @pytest.mark.parametrize("is_overtaken", [True, False])
 def test_a_suspended_restore_continues_only_if_no_other_operation_has_run(single, is_overtaken):
     assert balsadm("backup", "run").code == 0

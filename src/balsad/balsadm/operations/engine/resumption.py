@@ -48,7 +48,7 @@ def advice_after_abandoning(operation: Operation[Any]) -> list[Advice]:
     """Call this before the locks are released. A repair is not advised again if another may have done its work."""
     commands = operation.way_forward()
     first = commands[0]
-    if RECOVER not in commands and isinstance(first, NextCommand) and first.subcommand.startswith("recover "):
+    if isinstance(first, NextCommand) and first.subcommand.startswith(("recover ", "restore")):
         with visiting(_VISIT_S, may_prompt=True):
             if _was_overtaken(operation.journal):
                 return [RECOVER]
