@@ -26,6 +26,12 @@ def test_only_incoming_connections_count(own, caller, expected):
     assert list(remote_addresses(f"sl local_address rem_address st\n{incoming}\n{outgoing}\n", 2380)) == [expected]
 
 
+def test_this_machine_is_not_its_own_caller():
+    probe = f"0: {as_in_table('10.0.0.1', 2380)} {as_in_table('10.0.0.1', 50000)} 06"
+
+    assert list(remote_addresses(f"sl local_address rem_address st\n{probe}\n", 2380)) == []
+
+
 @pytest.mark.parametrize(("may_be_restarting", "expected"), [(True, ["10.0.0.2"]), (False, [])])
 def test_callers_are_found_once_a_starting_member_listens(monkeypatch, may_be_restarting, expected):
     tables = iter([[], ["10.0.0.2"]])

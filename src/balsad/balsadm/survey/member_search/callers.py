@@ -79,9 +79,10 @@ def remote_addresses(table: str, local_port: int) -> Iterator[str]:
     """Parse rows such as `0: 0100090A:094C 0200090A:D2F0 ...`, whose addresses are words in native byte order."""
     for row in table.splitlines()[1:]:
         _, local, remote, *_ = row.split()
-        if int(local.partition(":")[2], 16) != local_port:
-            continue
+        local_digits, _, port = local.partition(":")
         digits = remote.partition(":")[0]
+        if int(port, 16) != local_port or digits == local_digits:  # `doctor` on this machine connects to it too
+            continue
         words = (int(digits[start : start + 8], 16) for start in range(0, len(digits), 8))
         address = ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))
         yield str((address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address)
@@ -97,6 +98,7 @@ def _listen_briefly(host: str, port: int) -> list[str]:
             while (left_s := deadline - time.monotonic()) > 0:
                 listener.settimeout(left_s)
                 connection, caller = listener.accept()
-                connection.close()
-                callers.append(caller[0])
+                with connection:
+                    if caller[0] != connection.getsockname()[0]:
+                        callers.append(caller[0])
     return callers
