@@ -23,7 +23,8 @@ def test_a_dry_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         assert balsadm("cluster", "add", "prod", "--endpoints", member.endpoint).code == 0
         assert balsadm("backup", "run", "--no-restore-test").code == 0
         member.put("/app/key", "new")
-        before = files(tmp_path), balsadm("-w", "json", "status").json["result"]["revision"]
+        revision = balsadm("-w", "json", "status").json["result"]["revision"]  # `status` records it in a file
+        before = files(tmp_path), revision
         printed = "--print", out, "--members", "m1=http://127.0.0.1:1"
 
         for command in (

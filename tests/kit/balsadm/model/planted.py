@@ -76,7 +76,8 @@ def loss_is_accepted_silently(patch: MonkeyPatch) -> None:
         try:
             return resolve(history, request, *more)
         except Refusal as refusal:
-            if refusal.alternative is None or request != Request() or not refusal.id.startswith("loss-"):
+            is_latest = request == Request(needs_all_targets=True)
+            if refusal.alternative is None or not is_latest or not refusal.id.startswith("loss-"):
                 raise
             return refusal.alternative.proved_by(Evidence.END)
 
