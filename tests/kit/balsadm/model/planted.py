@@ -62,11 +62,15 @@ def cluster_id_is_the_identity(patch: MonkeyPatch) -> None:
 
 def latest_is_the_highest_revision(patch: MonkeyPatch) -> None:
     def resolve_highest(history: ClusterHistory, request: Request, *more: Any) -> Any:
-        if request == Request() and history.timelines:
+        if _is_latest(request) and history.timelines:
             request = Request(timeline=max(history.timelines, key=lambda stored: stored.reached).label)
         return resolve(history, request, *more)
 
     patch.setattr(sources, "resolve", resolve_highest)
+
+
+def _is_latest(request: Request) -> bool:
+    return replace(request, needs_all_targets=False) == Request()
 
 
 def loss_is_accepted_silently(patch: MonkeyPatch) -> None:
@@ -76,8 +80,7 @@ def loss_is_accepted_silently(patch: MonkeyPatch) -> None:
         try:
             return resolve(history, request, *more)
         except Refusal as refusal:
-            is_latest = request == Request(needs_all_targets=True)
-            if refusal.alternative is None or not is_latest or not refusal.id.startswith("loss-"):
+            if refusal.alternative is None or not _is_latest(request) or not refusal.id.startswith("loss-"):
                 raise
             return refusal.alternative.proved_by(Evidence.END)
 
