@@ -188,13 +188,19 @@ def _without_duplicates(nodes: Sequence[Node], visits: Mapping[str, Visit]) -> l
 
     kept: list[Node] = []
     for node in sorted(nodes, key=lambda node: not is_recognized(node)):
-        data_dir = node.server and node.server.data_dir
-        if any(node.is_beside(other) and other.server and other.server.data_dir == data_dir for other in kept):
+        if any(_have_one_server(node, other) for other in kept):
             if node.is_listed:
                 kept.append(Node(name=node.name, id=node.id, peer_urls=node.peer_urls, is_new=node.is_new))
         else:
             kept.append(node)
     return sorted(kept, key=lambda node: node.name)
+
+
+def _have_one_server(node: Node, other: Node) -> bool:
+    """The path alone does not show it: servers that share a network may each have their own file system."""
+    if node.server is None or other.server is None or not node.is_beside(other):
+        return False
+    return (node.server.name, node.server.data_dir) == (other.server.name, other.server.data_dir)
 
 
 def _unresolved_here(members: Sequence[MemberFacts], links: Sequence[BrokenLink]) -> list[BrokenLink]:
