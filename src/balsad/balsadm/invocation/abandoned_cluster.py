@@ -31,9 +31,12 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     known = [*detected.initial_endpoints, *_on_other_hosts(others, own_url)]
     own, reports, _ = _ask(connection, detected, console, known)
     if not reports:
-        is_emptied_control_plane = bool(detected.load_balancer) and not detected.has_data
+        is_one_of_several = bool(detected.load_balancer)  # a control plane behind a shared endpoint
         callers = find_callers(
-            detected.peer_urls, is_running=detected.is_running, may_be_restarting=is_emptied_control_plane
+            detected.peer_urls,
+            is_running=detected.is_running,
+            expects_peers=is_one_of_several,
+            may_be_restarting=is_one_of_several and not detected.has_data,
         )
         urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
         own, reports, responding = _ask(connection, detected, console, urls)

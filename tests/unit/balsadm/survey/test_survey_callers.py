@@ -1,7 +1,9 @@
 """The hosts that connect to a peer port, from the kernel's table of connections."""
 
+import itertools
 import sys
 from ipaddress import ip_address
+from types import SimpleNamespace
 
 import pytest
 
@@ -42,3 +44,13 @@ def test_callers_are_found_once_a_starting_member_listens(monkeypatch, may_be_re
     found = callers.find_callers(["https://10.0.0.1:2380"], is_running=True, may_be_restarting=may_be_restarting)
 
     assert found == expected
+
+
+def test_a_connection_that_is_dropped_at_once_is_seen_where_peers_are_expected(monkeypatch):
+    ticks, tables = itertools.count(step=0.1), iter([["10.0.0.2"], [], ["10.0.0.3"]])
+    monkeypatch.setattr(callers, "time", SimpleNamespace(monotonic=lambda: next(ticks)))
+    monkeypatch.setattr(callers, "_connected_to", lambda port: next(tables, []))
+
+    found = callers.find_callers(["https://10.0.0.1:2380"], is_running=True, expects_peers=True)
+
+    assert found == ["10.0.0.2", "10.0.0.3"]

@@ -5,6 +5,9 @@ a second, with or without a quorum. Source: etcd rafthttp streamReader.
 
     the member listens    the kernel's table has the connections, including those that were just closed
     it does not           its port is opened for a moment; nothing is read or sent
+
+A member that starts empty gets its first ID again. If it has been replaced since, its peers call another ID, and it
+drops each of their connections at once. With TLS those leave no row behind, so the table must be watched to see them.
 """
 
 from __future__ import annotations
@@ -31,28 +34,35 @@ _START_S: Final = 2.0
 _CALLERS_MAX: Final = 16
 
 
-def find_callers(peer_urls: Sequence[str], *, is_running: bool, may_be_restarting: bool = False) -> list[str]:
+def find_callers(
+    peer_urls: Sequence[str], *, is_running: bool, expects_peers: bool = False, may_be_restarting: bool = False
+) -> list[str]:
     """List the IP addresses of other machines that connect to these URLs. They need not be members.
 
+    With `expects_peers`, the table is watched for a moment instead of read once.
     A member in a crash loop may run without listening, or exit meanwhile. `may_be_restarting` allows a second search.
     """
-    callers = _present_callers(peer_urls, is_running=is_running)
+    watch_s = _LISTEN_S if expects_peers else 0.0
+    callers = _present_callers(peer_urls, is_running=is_running, watch_s=watch_s)
     if not callers and may_be_restarting:
         time.sleep(_START_S)
-        callers = _present_callers(peer_urls, is_running=False)
+        callers = _present_callers(peer_urls, is_running=False, watch_s=watch_s)
     return callers
 
 
-def _present_callers(peer_urls: Iterable[str], *, is_running: bool) -> list[str]:
-    callers: list[str] = []
+def _present_callers(peer_urls: Iterable[str], *, is_running: bool, watch_s: float) -> list[str]:
+    callers: set[str] = set()
     for url in peer_urls:
         host, port = hostname_of(url), address_of(url).rpartition(":")[2]
         if is_loopback(host) or not port.isdecimal():
             continue
-        callers += _connected_to(int(port))
+        deadline = time.monotonic() + watch_s
+        callers.update(_connected_to(int(port)))
+        while is_running and time.monotonic() < deadline:
+            callers.update(_connected_to(int(port)))
         if not is_running:  # a starting process is about to need its port
-            callers += _listen_briefly(host, int(port))
-    return sorted({caller for caller in callers if not is_loopback(caller)})[:_CALLERS_MAX]
+            callers.update(_listen_briefly(host, int(port)))
+    return sorted(caller for caller in callers if not is_loopback(caller))[:_CALLERS_MAX]
 
 
 def find_open_peer_urls(hosts: Sequence[str], own_peer_url: str) -> dict[str, str]:
