@@ -29,11 +29,14 @@ def probe_of(tmp_path, monkeypatch):
 
 
 def test_a_full_database_starts_one_check_and_confirms_it(probe_of):
+    def fill():
+        member.put("key", "v" * 100_000)
+
     with Member("--quota-backend-bytes=200000") as member, probe_of(member) as probe:
         wait_until(lambda: not probe.confirms(threading.Event()), "the probe sees a healthy member")
         with pytest.raises(NoSpaceError):
-            for number in range(100):
-                member.put(f"key{number}", "v" * 100_000)
+            # The quota counts a write only once the backend has committed it.
+            wait_until(fill, "the database is full")
 
         wait_until(probe.wants_check, "the probe sees the alarm")
         assert not probe.wants_check()
