@@ -60,7 +60,7 @@ BatchMode yes
 
 class _Host(SystemdHost):
     BOOT = SystemdHost.BOOT.replace("{mounts}", "mkdir -p srv ../srv; mount --bind ../srv srv\n{mounts}")
-    SSH = f'#!/bin/sh\nexec {shutil.which("ssh")} -F {{folder}}/keys/ssh_config "$@"\n'
+    SSH = f'#!/bin/sh\nexec {shutil.which("ssh")} -F {{directory}}/keys/ssh_config "$@"\n'
 
 
 @dataclass(frozen=True, slots=True)

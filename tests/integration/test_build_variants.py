@@ -34,21 +34,21 @@ setup(name="balsad", version="1", packages=["balsad"], package_dir={{"": "src"}}
 SOME_C = "#include <Python.h>\nPyMODINIT_FUNC PyInit_balsad__mypyc(void) { return NULL; }\n"
 
 
-def build(folder: Path, **environ: str) -> tuple[Path | None, str]:
+def build(directory: Path, **environ: str) -> tuple[Path | None, str]:
     """The built wheel, if any, and the build's stderr."""
-    (folder / "src" / "balsad").mkdir(parents=True)
-    (folder / "src" / "balsad" / "__init__.py").touch()
-    (folder / "some.c").write_text(SOME_C)
-    (folder / "setup.py").write_text(SETUP.format(tools=str(ROOT / "tools")))
+    (directory / "src" / "balsad").mkdir(parents=True)
+    (directory / "src" / "balsad" / "__init__.py").touch()
+    (directory / "some.c").write_text(SOME_C)
+    (directory / "setup.py").write_text(SETUP.format(tools=str(ROOT / "tools")))
     done = subprocess.run(
         [sys.executable, "setup.py", "-q", "bdist_wheel"],
-        cwd=folder,
+        cwd=directory,
         env={"PATH": os.environ["PATH"], **environ},
         capture_output=True,
         text=True,
         check=False,
     )
-    wheels = list((folder / "dist").glob("*.whl")) if (folder / "dist").exists() else []
+    wheels = list((directory / "dist").glob("*.whl")) if (directory / "dist").exists() else []
     assert (done.returncode == 0) == (len(wheels) == 1), done.stderr
     return (wheels[0] if wheels else None), done.stderr
 

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import yaml
 
-FOLDER = Path(__file__).resolve().parents[2] / "packaging" / "monitoring"
-RULES = sorted(FOLDER.glob("*.rules.yaml"))
+DIRECTORY = Path(__file__).resolve().parents[2] / "packaging" / "monitoring"
+RULES = sorted(DIRECTORY.glob("*.rules.yaml"))
 
 
 def promtool(*args: object) -> None:
@@ -24,7 +24,7 @@ def promtool(*args: object) -> None:
 
 
 def panels() -> list[dict[str, Any]]:
-    loaded: list[dict[str, Any]] = json.loads((FOLDER / "etcd.dashboard.json").read_text())["panels"]
+    loaded: list[dict[str, Any]] = json.loads((DIRECTORY / "etcd.dashboard.json").read_text())["panels"]
     return loaded
 
 

@@ -15,7 +15,7 @@ from balsad.balsadm.backup.schedule.systemd import backup_units
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.server.config.load import load
 
-FOLDER = Path(__file__).resolve().parents[2] / "packaging" / "systemd"
+DIRECTORY = Path(__file__).resolve().parents[2] / "packaging" / "systemd"
 BIN = "/usr/local/bin"
 
 
@@ -23,7 +23,7 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     if shutil.which("systemd-analyze") is None:
         pytest.skip("no systemd-analyze here: Debian has it in the package systemd")
     units = []
-    for path in (*FOLDER.glob("*.service"), *FOLDER.glob("*.timer")):
+    for path in (*DIRECTORY.glob("*.service"), *DIRECTORY.glob("*.timer")):
         # As an instance where it is a template; what it starts has to be there.
         unit = tmp_path / path.name.replace("@.", "@prod.")
         unit.write_text(re.sub(rf"{BIN}/\w+", sys.executable, path.read_text()))
@@ -36,11 +36,11 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
 def test_backups_are_scheduled_as_balsadm_does_it() -> None:
     job = Job(kind=JobKind.BACKUP, cluster=KnownCluster(name="%i", path="", settings={}), every="1h")
     texts = backup_units("%i", job.interval, [f"{BIN}/balsadm", *job.arguments])
-    assert {suffix: (FOLDER / f"balsad-backup@.{suffix}").read_text() for suffix in texts} == texts
+    assert {suffix: (DIRECTORY / f"balsad-backup@.{suffix}").read_text() for suffix in texts} == texts
 
 
 def test_the_settings_file_starts_a_member_as_shipped_and_fully_uncommented() -> None:
-    lines = (FOLDER / "etcd.default").read_text().splitlines()
+    lines = (DIRECTORY / "etcd.default").read_text().splitlines()
     settings = dict(line.removeprefix("#").split("=", 1) for line in lines if re.match("#?ETCD_", line))
     assert len(settings) > 10
     for environ in ({}, settings):

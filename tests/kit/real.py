@@ -89,8 +89,8 @@ def real_etcdutl(*, recent: bool = False) -> str:
 
 
 def _distribution(name: str) -> str:
-    for folder in ("/usr/bin", "/usr/local/bin"):
-        path = shutil.which(name, path=folder)
+    for directory in ("/usr/bin", "/usr/local/bin"):
+        path = shutil.which(name, path=directory)
         if path is not None:
             with open(path, "rb") as binary:
                 if binary.read(4) == b"\x7fELF":

@@ -39,27 +39,27 @@ def recorded() -> list[Recorded]:
     return [Recorded(**facts) for facts in json.loads(FACTS.read_text())]
 
 
-def pack(folder: Path, name: str) -> None:
-    """Keep the data dir in `folder` under this name."""
+def pack(directory: Path, name: str) -> None:
+    """Keep the data dir in `directory` under this name."""
     with tarfile.open(HERE / f"{name}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT) as archive:
-        for path in sorted(path for path in folder.rglob("*") if path.is_file()):
+        for path in sorted(path for path in directory.rglob("*") if path.is_file()):
             data = path.read_bytes()
             held = data.rstrip(b"\0")
-            entry = tarfile.TarInfo(str(path.relative_to(folder)))
+            entry = tarfile.TarInfo(str(path.relative_to(directory)))
             entry.size = len(held)
             entry.pax_headers = {_SIZE: str(len(data))}
             archive.addfile(entry, io.BytesIO(held))
 
 
-def unpack(name: str, folder: Path) -> Path:
-    """The data dir of this name as it was, in a folder that is not there yet."""
+def unpack(name: str, directory: Path) -> Path:
+    """The data dir of this name as it was, in a directory that is not there yet."""
     with tarfile.open(HERE / f"{name}.tar.xz") as archive:
         for entry in archive:
-            path = folder / entry.name
+            path = directory / entry.name
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             file = archive.extractfile(entry)
             assert file is not None
             path.write_bytes(file.read())
             path.chmod(0o600)
             os.truncate(path, int(entry.pax_headers[_SIZE]))
-    return folder
+    return directory

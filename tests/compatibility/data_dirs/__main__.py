@@ -17,11 +17,11 @@ from tests.kit.processes.servers import Member, Program, run_tool, start
 NOBODY = "http://127.0.0.1:1"
 
 
-def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool, folder: Path) -> Recorded:
+def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool, directory: Path) -> Recorded:
     """Write a little data of every kind to a member, and archive its data directory."""
     v2 = kill and level == "3.5"
     flags = ["--snapshot-count=10", "--max-snapshots=1", *(["--enable-v2"] if v2 else [])]
-    with start(program, folder, *flags) as member:
+    with start(program, directory, *flags) as member:
 
         def ctl(*arguments: str) -> str:
             return run_tool(etcdctl, f"--endpoints={member.client_url}", *arguments)
@@ -45,7 +45,7 @@ def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool,
         (endpoint_hash,) = json.loads(ctl("endpoint", "hashkv", "-w", "json"))
         if kill:
             member.kill()
-    pack(folder, name)
+    pack(directory, name)
     hashed = endpoint_hash["HashKV"]
     return Recorded(
         name=name,
@@ -81,7 +81,7 @@ def main() -> None:
         for kill in (False, True):
             with tempfile.TemporaryDirectory() as directory:
                 full_name = f"{name}-{'killed' if kill else 'stopped'}"
-                recorded = record(full_name, program, etcdctl, level, kill=kill, folder=Path(directory, "data"))
+                recorded = record(full_name, program, etcdctl, level, kill=kill, directory=Path(directory, "data"))
                 records[full_name] = dataclasses.asdict(recorded)
                 print(recorded)
     FACTS.write_text(json.dumps([records[name] for name in sorted(records)], indent=1) + "\n")

@@ -20,9 +20,9 @@ def hash_of(harness: Running, revision: int) -> tuple[int, int]:
     return job.result.hash, job.result.compact_revision
 
 
-async def poll(folder: Path, facts: Recorded) -> None:
+async def poll(directory: Path, facts: Recorded) -> None:
     """Start on the data dir, find what was written, and write on."""
-    async with running(folder) as harness:
+    async with running(directory) as harness:
         member = harness.member
         (only,) = member.service.members()
         values = member.store.range(b"k", b"l").kvs

@@ -101,9 +101,9 @@ def start(cluster: Cluster, members: Members) -> None:
 
 
 def repair(cluster: Cluster, config: str, members: Members) -> None:
-    (cluster.folder / "clusters.toml").write_text(config + 'compaction = "always"\nmember = "always"\n')
+    (cluster.directory / "clusters.toml").write_text(config + 'compaction = "always"\nmember = "always"\n')
     start(cluster, members)
-    log = cluster.folder / "guard.log"
+    log = cluster.directory / "guard.log"
     for number in range(1100):
         cluster.put(f"many/{number % 7}")
     with log.open("wb") as file:

@@ -54,14 +54,14 @@ exec sh -c "$3"
 class NetworkHosts(Hosts):
     """Members that each have a network of their own."""
 
-    def __init__(self, folder: Path, kind: str, network: Network, disks: dict[str, Path]) -> None:
+    def __init__(self, directory: Path, kind: str, network: Network, disks: dict[str, Path]) -> None:
         programs = programs_of(kind)
-        super().__init__(folder, programs, ("--snapshot-count=10000",))
+        super().__init__(directory, programs, ("--snapshot-count=10000",))
         for host, program in zip(self.hosts, programs, strict=True):
             address = network.addresses[host.name]
             host.program = Program(program.name, ("ip", "netns", "exec", host.name, *program.command))
             host.client_url, host.peer_url = f"http://{address}:2379", f"http://{address}:2380"
-            host.data_dir = disks.get(host.name, folder) / host.name
+            host.data_dir = disks.get(host.name, directory) / host.name
         self.initial = ",".join(f"{host.name}={host.peer_url}" for host in self.hosts)
         for host in self.hosts:
             host.write_script(self.initial)
@@ -96,7 +96,7 @@ def split(world: World) -> None:
     world.network.isolate("m3")
     world.nothing_is_done()
     world.wait_told("The guard does not replace m3: ")
-    world.network.mend()
+    world.network.heal()
     world.cluster.wait()
 
 
@@ -162,7 +162,7 @@ def two_that_act(world: World) -> None:
     if "member m3 surprise" in ends:
         # Its lock expired, and another guard did the repair. It must stop, and an operator must acknowledge that.
         assert ends == ["member m3 done", "member m3 surprise"], world.guards.told()
-        with mock.patch.dict(os.environ, BALSAD_STATE_DIR=str(world.cluster.folder / f"guard{at}")):
+        with mock.patch.dict(os.environ, BALSAD_STATE_DIR=str(world.cluster.directory / f"guard{at}")):
             for words in (("recover", "abandon"), ("guard", "resume")):
                 result = balsadm(*words, "--yes")
                 assert result.code == 0, result.out + result.error
@@ -222,17 +222,17 @@ FAULTS: list[Callable[[World], None]] = [
 ]
 
 
-def play(kind: str, folder: Path) -> None:
+def play(kind: str, directory: Path) -> None:
     network = Network(NAMES)
-    disk = folder / "disk"
+    disk = directory / "disk"
     disk.mkdir()
     command("mount", "-t", "tmpfs", "-o", "size=900m", "tmpfs", str(disk))
-    (folder / "bin").mkdir()
-    (folder / "bin" / "ssh").write_text(_SSH)
-    (folder / "bin" / "ssh").chmod(0o755)
-    cluster, store = NetworkHosts(folder, kind, network, {"m2": disk}), Habits()
+    (directory / "bin").mkdir()
+    (directory / "bin" / "ssh").write_text(_SSH)
+    (directory / "bin" / "ssh").chmod(0o755)
+    cluster, store = NetworkHosts(directory, kind, network, {"m2": disk}), Habits()
     os.environ |= {
-        "PATH": f"{folder}/bin:{os.environ['PATH']}",
+        "PATH": f"{directory}/bin:{os.environ['PATH']}",
         "BALSAD_CONFIG": str(cluster.config),
         "BALSAD_STATE_DIR": str(cluster.state),
         "BALSAD_LANG": "en",

@@ -84,7 +84,7 @@ def findings(*arguments):
 
 
 if __name__ == "__main__":
-    folder = Path(sys.argv[2])
-    os.environ["BALSAD_CONFIG"], os.environ["BALSAD_STATE_DIR"] = f"{folder}/clusters.toml", f"{folder}/state"
+    directory = Path(sys.argv[2])
+    os.environ["BALSAD_CONFIG"], os.environ["BALSAD_STATE_DIR"] = f"{directory}/clusters.toml", f"{directory}/state"
     os.environ["BALSAD_LANG"] = "en"
-    {"full_volume": full_volume, "k3s": k3s}[sys.argv[1]](folder)
+    {"full_volume": full_volume, "k3s": k3s}[sys.argv[1]](directory)

@@ -72,7 +72,7 @@ def test_a_lost_member_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         assert (call["user"], call["request"]["member"], call["result"]) == ("guard", "m2", "OK")
         guards.assert_quiet()
         assert balsadm("restore", "latest", "--yes").code == 0
-        entries = [json.loads(path.read_bytes())["entry"] for path in cluster.folder.glob("target/guard/*/0000*")]
+        entries = [json.loads(path.read_bytes())["entry"] for path in cluster.directory.glob("target/guard/*/0000*")]
         assert any((entry.get("maintenance") or {}).get("outage_until") for entry in entries), "the outage is announced"
         guards.assert_quiet()
 

@@ -29,15 +29,15 @@ def podman(*args: object) -> str:
     return subprocess.run(["podman", *map(str, args)], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def file_system(folder: Path) -> Path:
+def file_system(directory: Path) -> Path:
     """A root with etcd and its libraries."""
     etcd = real_etcd()
     needed = re.findall(r"/\S+", subprocess.run(["ldd", etcd], capture_output=True, text=True).stdout)
     for source, target in [(etcd, "/bin/etcd"), *((path, path) for path in needed)]:
-        path = folder / target[1:]
+        path = directory / target[1:]
         path.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, path)
-    return folder
+    return directory
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tests.kit import tiers
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def folder() -> Path:
+def directory() -> Path:
     """BALSAD_DIST, or `dist` in this checkout."""
     return Path(os.environ.get("BALSAD_DIST") or ROOT / "dist")
 
@@ -20,8 +20,8 @@ def folder() -> Path:
 def find(pattern: str) -> Path:
     if not tiers.LONG:
         pytest.skip("test of a release file: make dist dist-test")
-    paths = sorted(folder().glob(pattern))
+    paths = sorted(directory().glob(pattern))
     if not paths:
-        pytest.skip(f"there is no {folder()}/{pattern}: make dist")
+        pytest.skip(f"there is no {directory()}/{pattern}: make dist")
     assert len(paths) == 1, f"one release at a time: {paths}"
     return paths[0]

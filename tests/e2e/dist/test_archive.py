@@ -84,7 +84,7 @@ exec(marshal.loads(open(sys.prefix + "/start.pyc", "rb").read()[16:]))
 @pytest.fixture(scope="module")
 def unpacked(tmp_path_factory: pytest.TempPathFactory) -> Path:
     archive = files.find("balsad-*-linux-amd64.tar.gz")
-    directory = tmp_path_factory.mktemp("a folder with blanks")
+    directory = tmp_path_factory.mktemp("a directory with blanks")
     subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
     return directory / archive.name.removesuffix(".tar.gz")
 
@@ -111,7 +111,7 @@ def run(*command: str | Path, **variables: str) -> str:
 
 def test_archives_match_their_checksums_and_size_limits() -> None:
     packed = [files.find("balsad-*-linux-amd64.tar.gz"), files.find("balsad-*-linux-amd64.tar.zst")]
-    subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=files.folder(), check=True)
+    subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=files.directory(), check=True)
     assert max(path.stat().st_size for path in packed) < 60e6
 
 

@@ -32,9 +32,9 @@ with Member() as etcd:
 """
 
 
-def serves(environment: Path, folder: Path) -> str:
+def serves(environment: Path, directory: Path) -> str:
     """Start the installed etcd and use it; the text of its `--version`."""
-    with start(Program("wheel", (str(environment / "bin" / "etcd"),)), folder / "data") as member:
+    with start(Program("wheel", (str(environment / "bin" / "etcd"),)), directory / "data") as member:
         etcdctl = str(environment / "bin" / "etcdctl")
         assert run_tool(etcdctl, f"--endpoints={member.client_url}", "put", "a", "b") == "OK\n"
     assert run_tool(str(environment / "bin" / "python"), "-c", TESTING) == "b'1'\n"
@@ -66,10 +66,10 @@ def test_the_pure_wheel_without_a_network(tmp_path: Path) -> None:
 def test_a_file_of_the_release(kind: str, tmp_path: Path) -> None:
     patterns = {"pure": "balsad-*-py3-none-any.whl", "sdist": "balsad-*.tar.gz"}
     tag = f"cp{kind.replace('.', '')}"
-    listed = files.folder().glob(patterns.get(kind, f"balsad-*-{tag}-{tag}-*.whl"))
+    listed = files.directory().glob(patterns.get(kind, f"balsad-*-{tag}-{tag}-*.whl"))
     paths = [path for path in listed if "-linux-" not in path.name]
     if not paths:
-        pytest.skip(f"there is no such file in {files.folder()}: make dist ARGS=wheels")
+        pytest.skip(f"there is no such file in {files.directory()}: make dist ARGS=wheels")
     if not any(map(shutil.which, conda.PROGRAMS)):
         pytest.skip(f"one of {', '.join(conda.PROGRAMS)} brings the Pythons")
     python = wheels.interpreter(kind if kind in wheels.PYTHONS else wheels.PYTHONS[0])

@@ -67,8 +67,8 @@ def install(hosts: list[SystemdHost]) -> None:
 class Cluster:
     """The one that breaks."""
 
-    def __init__(self, name: str, hosts: list[SystemdHost], folder: Path) -> None:
-        self.name, self.hosts, self.folder = name, hosts, folder
+    def __init__(self, name: str, hosts: list[SystemdHost], directory: Path) -> None:
+        self.name, self.hosts, self.directory = name, hosts, directory
         self.loop = SmallLoop()
         self.urls = [f"http://{host.address}:{PORTS[name]}" for host in hosts]
 

@@ -57,7 +57,7 @@ def found_with_one_member(m1: Host) -> None:
     m1.backup("etcd_backup")
     m1.systemctl_stop()
     m1.rm_data()
-    (m1.folder / "etcd_backup").rename(m1.data_dir)
+    (m1.directory / "etcd_backup").rename(m1.data_dir)
 
     note("S10: etcd --force-new-cluster, by hand, under another name and the URLs of nobody")
     m1.run_in_foreground(f"-data-dir={m1.data_dir}", "--name=etcd-m1", "--force-new-cluster")
@@ -204,7 +204,7 @@ def back_up_and_restore(hosts: Hosts) -> Path:
     assert m1.etcdctl("TLS3", "EP3", "get", "/name/1").out == "/name/1\ntest\n"
     note("S24: snapshot save")
     m1.eventually("get", "/name/1", holds=bool)  # a snapshot has only what its member has applied
-    backup = m1.folder / "mysnapshot.db"
+    backup = m1.directory / "mysnapshot.db"
     assert m1.etcdctl("TLS3", "EP1", "snapshot", "save", "mysnapshot.db").out == "Snapshot saved at mysnapshot.db\n"
     assert backup.stat().st_mode & 0o777 == 0o600
     note("S25: endpoint status")
@@ -264,7 +264,7 @@ def restore_after_a_lost_majority(hosts: Hosts, backup: Path) -> None:
     late = m1.etcdctl("TLS3", "EP1", "put", "/name/3", "nobody agrees", status=1)
     assert "context deadline exceeded" in late.err or "timed out" in late.err, late
     m1.systemctl_stop()
-    copied = m1.folder / "copied.db"
+    copied = m1.directory / "copied.db"
     shutil.copy(m1.data_dir / "member/snap/db", copied)
     for source, more in ((backup, ()), (copied, ("--skip-hash-check",))):
         note(f"S38: all three restored from {source.name}")
@@ -313,8 +313,8 @@ def reset_the_cluster(hosts: Hosts) -> None:
 
 
 def main() -> int:
-    ctl, folder = sys.argv[1], Path(sys.argv[2])
-    hosts = Hosts(folder, ctl)
+    ctl, directory = sys.argv[1], Path(sys.argv[2])
+    hosts = Hosts(directory, ctl)
     try:
         with hosts.living():
             add_members(hosts)

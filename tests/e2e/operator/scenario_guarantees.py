@@ -103,7 +103,7 @@ def rejected_certificates_are_undone(cluster: TlsCluster) -> None:
     path = cluster.leaf_paths(host)[0]
     before = [other.run(f"cat {path}") for other in cluster.hosts]
     kill_before(cluster, f"Replace on {host.address}", "certs", "renew")
-    with closing(unfinished(str(cluster.folder / "state/repairs"))[0]) as journal:
+    with closing(unfinished(str(cluster.directory / "state/repairs"))[0]) as journal:
         journal.resume()
         key = load_pem_private_key(host.run(f"cat {cluster.key_path(path)}").encode(), None)
         first, *rest = journal.facts["replacements"]
@@ -120,7 +120,7 @@ def missing_address_is_added(cluster: TlsCluster) -> None:
     path = cluster.leaf_paths(host)[0]
     key = load_pem_private_key(host.run(f"cat {cluster.key_path(path)}").encode(), None)
     host.write(path, cluster.pki.leaf("etcd", key, ["127.0.0.1"]))
-    config = cluster.folder / "clusters.toml"
+    config = cluster.directory / "clusters.toml"
     settings = config.read_text()
     config.write_text(re.sub(r"(?m)^(cacert|cert|key) = .*\n", "", settings))
     (defect,) = (item for item in cluster.balsadm("certs", code=1)["findings"] if item["id"] == "cert-missing-name")
@@ -194,7 +194,7 @@ def member_does_not_come_back(cluster: TlsCluster) -> None:
 
 def v2_keys_are_deleted(cluster: TlsCluster) -> None:
     """The commands of `upgrade --check` work although the v2 API is off."""
-    tls = [word for name in ("cacert", "cert", "key") for word in (f"--{name}", f"{cluster.folder}/{name}.pem")]
+    tls = [word for name in ("cacert", "cert", "key") for word in (f"--{name}", f"{cluster.directory}/{name}.pem")]
     cluster.balsadm("restart", "--set=enable-v2=true", "--yes")
     for path in ("keys/a%20dir/key?value=1", "keys/flat?value=1"):
         subprocess.run(
@@ -238,7 +238,7 @@ def former_member_is_cleared(cluster: TlsCluster) -> None:
 
 def trial_is_not_copied(cluster: TlsCluster) -> None:
     (new,) = cluster.spares
-    cluster.balsadm("upgrade", "--to", scripted_release(cluster.folder, "trial", "balsad"), "--only=etcd01", "--yes")
+    cluster.balsadm("upgrade", "--to", scripted_release(cluster.directory, "trial", "balsad"), "--only=etcd01", "--yes")
     cluster.balsadm("member", "add", "etcd03", "--host", new.address, "--yes")
     assert new.run("readlink /proc/$(systemctl show -p MainPID --value etcd)/exe").strip().endswith("/etcd")
 
@@ -249,7 +249,9 @@ def releases_must_fit(cluster: TlsCluster) -> None:
 
     host = cluster.hosts[1]
     old_unit = host.run(f"cat {UNIT}")
-    held = cluster.balsadm("upgrade", "--to", scripted_release(cluster.folder, "new", "3.6"), "--yes")["result"]["held"]
+    held = cluster.balsadm("upgrade", "--to", scripted_release(cluster.directory, "new", "3.6"), "--yes")["result"][
+        "held"
+    ]
     assert "member-held-back" in refused("member", "remove", held)
     cluster.balsadm("upgrade", "--finalize", "--yes")
     cluster.balsadm("backup", "run")
@@ -266,7 +268,9 @@ def releases_must_fit(cluster: TlsCluster) -> None:
 
 
 def held_member_loses_its_data(cluster: TlsCluster) -> None:
-    held = cluster.balsadm("upgrade", "--to", scripted_release(cluster.folder, "new", "3.6"), "--yes")["result"]["held"]
+    held = cluster.balsadm("upgrade", "--to", scripted_release(cluster.directory, "new", "3.6"), "--yes")["result"][
+        "held"
+    ]
     (host,) = (host for host in cluster.hosts if cluster.name(host) == held)
     host.run(f"systemctl stop etcd; rm -r {DATA_DIR}/member")
     follow(cluster, cluster.balsadm("recover", "member", held, "--yes", code=3)["next"][0])
@@ -275,7 +279,7 @@ def held_member_loses_its_data(cluster: TlsCluster) -> None:
 
 def abandoned_upgrade_is_rolled_back(cluster: TlsCluster) -> None:
     units = [host.run(f"cat {UNIT}") for host in cluster.hosts]
-    kill_before(cluster, "Change the files", "upgrade", "--to", scripted_release(cluster.folder, "new", "3.6"))
+    kill_before(cluster, "Change the files", "upgrade", "--to", scripted_release(cluster.directory, "new", "3.6"))
     follow(cluster, cluster.balsadm("recover", "abandon", "--yes")["next"][0])
     assert [host.run(f"cat {UNIT}") for host in cluster.hosts] == units
 

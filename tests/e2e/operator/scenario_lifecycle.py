@@ -45,7 +45,7 @@ def all_expired(cluster: TlsCluster) -> None:
         pass
     cluster.write_certificates(days=-1)
     cluster.restart_all()
-    (cluster.folder / "clusters.members.json").unlink(missing_ok=True)
+    (cluster.directory / "clusters.members.json").unlink(missing_ok=True)
     assert finding_ids(cluster.balsadm("certs", code=1)) == {"cert-expired"}
     with cluster.changed_files() as changed:
         cluster.balsadm("certs", "renew", "--yes")
@@ -54,7 +54,7 @@ def all_expired(cluster: TlsCluster) -> None:
 
 def unrecorded_member_is_renewed(cluster: TlsCluster) -> None:
     """Another machine has added the last member, so neither the cluster file nor the record has it."""
-    config, record = cluster.folder / "clusters.toml", cluster.folder / "clusters.members.json"
+    config, record = cluster.directory / "clusters.toml", cluster.directory / "clusters.members.json"
     cluster.balsadm("status")
     original, recorded = config.read_text(), json.loads(record.read_text())
     for entry in recorded["clusters"]["prod"]:
@@ -94,7 +94,7 @@ def ca_expires_tomorrow(cluster: TlsCluster, *, killed: bool = False) -> None:
     assert_only_certificates_changed(cluster, changed, with_ca=True)
     secret = cluster.hosts[0].run(f"sed -n 2p {cluster.key_path(cluster.ca_path)}").strip().encode()
     assert not [
-        path for path in (cluster.folder / "state").rglob("*") if path.is_file() and secret in path.read_bytes()
+        path for path in (cluster.directory / "state").rglob("*") if path.is_file() and secret in path.read_bytes()
     ]
 
 
@@ -156,17 +156,17 @@ def ca_key_replaced(cluster: TlsCluster) -> None:
     create, sign = (block for block in re.findall(r"```sh\n(.*?)```", guide, re.DOTALL) if "new-ca-key.pem" in block)
 
     def trust(text: str) -> None:
-        (cluster.folder / "cacert.new").write_text(text)
-        (cluster.folder / "cacert.new").replace(cluster.local["cacert"])  # the load reads it meanwhile
+        (cluster.directory / "cacert.new").write_text(text)
+        (cluster.directory / "cacert.new").replace(cluster.local["cacert"])  # the load reads it meanwhile
         for host in cluster.hosts:
             host.write(cluster.ca_path, text)
 
     with cluster.load():
-        subprocess.run(["sh", "-ec", create], cwd=cluster.folder, check=True, capture_output=True)
-        old, new = cluster.local["cacert"].read_text(), (cluster.folder / "new-ca.pem").read_text()
-        cluster.balsadm("certs", "renew", "--csr", f"{cluster.folder}/requests")
-        subprocess.run(["sh", "-ec", sign], cwd=cluster.folder, check=True, capture_output=True)
-        install = ("certs", "install", f"{cluster.folder}/requests", "--yes")
+        subprocess.run(["sh", "-ec", create], cwd=cluster.directory, check=True, capture_output=True)
+        old, new = cluster.local["cacert"].read_text(), (cluster.directory / "new-ca.pem").read_text()
+        cluster.balsadm("certs", "renew", "--csr", f"{cluster.directory}/requests")
+        subprocess.run(["sh", "-ec", sign], cwd=cluster.directory, check=True, capture_output=True)
+        install = ("certs", "install", f"{cluster.directory}/requests", "--yes")
         assert "cert-untrusted" in finding_ids(cluster.balsadm(*install, code=3))
         trust(old + new)
         if cluster.server != "balsad":

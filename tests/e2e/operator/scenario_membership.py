@@ -50,7 +50,7 @@ def members(cluster: TlsCluster) -> set[tuple[str, bool]]:
 def assert_settled(cluster: TlsCluster) -> None:
     """The member list, the cluster file and the certificates all agree with the hosts."""
     assert members(cluster) == {(f"https://{host.address}:2380", False) for host in cluster.hosts}
-    known = tomllib.loads((cluster.folder / "clusters.toml").read_text())["clusters"]["prod"]
+    known = tomllib.loads((cluster.directory / "clusters.toml").read_text())["clusters"]["prod"]
     assert sorted(known["endpoints"]) == sorted(cluster.urls)
     assert cluster.balsadm("certs")["findings"] == []
 
@@ -328,7 +328,7 @@ def move_to_another_server_is_undone(cluster: TlsCluster) -> None:
     host, other, before = cluster.hosts[0], cluster.spares[0], members(cluster)
     listen = ("--set=listen-peer-urls=https://0.0.0.0:2380", "--set=listen-client-urls=https://0.0.0.0:2379")
     cluster.balsadm("restart", *listen, "--yes")
-    config = cluster.folder / "clusters.toml"
+    config = cluster.directory / "clusters.toml"
     original = config.read_text()
     alias = next_address(host)  # `ssh` does not follow a move unless it is the member's own address
     own = host.address
@@ -406,7 +406,7 @@ def majority_lost_killed(cluster: TlsCluster) -> None:
 def restore_at_new_addresses(cluster: TlsCluster, *, killed: bool = False) -> None:
     with cluster.load():
         pass
-    target = f"--target={cluster.folder}/backups"
+    target = f"--target={cluster.directory}/backups"
     cluster.balsadm("backup", "run", target)
     for host in cluster.hosts:
         renumber(host)
@@ -420,7 +420,7 @@ def restore_killed(cluster: TlsCluster) -> None:
 
 def release(cluster: TlsCluster) -> Path:
     """A .tar.gz that is laid out like an etcd release, or like the balsad archive."""
-    directory, command = cluster.folder / "release", server_command(cluster.server)
+    directory, command = cluster.directory / "release", server_command(cluster.server)
     directory.mkdir()
     if cluster.server == "balsad":
         for name in ("lib", "licenses"):
@@ -430,14 +430,14 @@ def release(cluster: TlsCluster) -> Path:
             (directory / name).chmod(0o755)
     else:
         shutil.copy(command[0], directory / "etcd")
-    with tarfile.open(cluster.folder / "release.tar.gz", "w:gz", compresslevel=1) as archive:
+    with tarfile.open(cluster.directory / "release.tar.gz", "w:gz", compresslevel=1) as archive:
         archive.add(directory, "etcd-linux-amd64")
-    return cluster.folder / "release.tar.gz"
+    return cluster.directory / "release.tar.gz"
 
 
 def create(cluster: TlsCluster) -> None:
     """Two members are created. A third is modelled on them, and gets a copy of their program."""
-    (cluster.folder / "clusters.toml").touch()
+    (cluster.directory / "clusters.toml").touch()
     for host in cluster.spares:
         host.run("chmod o+x /root")  # the interpreter of this test's balsad may be below it
     cluster.hosts, cluster.spares = cluster.spares[:2], cluster.spares[2:]
@@ -456,7 +456,7 @@ def create(cluster: TlsCluster) -> None:
         host.run("systemctl is-enabled etcd && test -x /opt/etcd-*/etcd")
     assert_settled(cluster)
     cluster.balsadm("certs", "renew", "--yes")
-    app = cluster.balsadm("certs", "issue", "app", "--to-dir", str(cluster.folder / "app"))["result"]
+    app = cluster.balsadm("certs", "issue", "app", "--to-dir", str(cluster.directory / "app"))["result"]
     curl = [
         "curl",
         "-sf",

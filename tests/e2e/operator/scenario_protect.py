@@ -54,7 +54,7 @@ def prepared(cluster):
     for words in (f"user add root:{PASSWORD}", "user grant-role root root", "user add app:app", "auth enable"):
         etcdctl(cluster, *words.split())
     etcdctl(cluster, "put", "/config", "first")
-    with s3(cluster.folder) as (url, settings):
+    with s3(cluster.directory) as (url, settings):
         for host in cluster.hosts:
             host.run(f"hostname {cluster.name(host)}")
             serve_s3(f"/run/netns/{host.name}", urlsplit(settings["endpoint"]).port)
@@ -111,9 +111,9 @@ def disaster(cluster):
         export, restore, resume = (line.strip() for line in sheet.partition(f"From {url}:\n")[2].splitlines()[:3])
         export = export.replace("ID=...", "ID=testing").replace("KEY=...", f"KEY='{SECRET}'")
         # The restore runs on the operator's machine, which has its own copies of the files.
-        (cluster.folder / "prod.key").write_text(key)
+        (cluster.directory / "prod.key").write_text(key)
         words = shlex.split(restore)[1:]
-        for name, path in {**cluster.local, "identity": cluster.folder / "prod.key"}.items():
+        for name, path in {**cluster.local, "identity": cluster.directory / "prod.key"}.items():
             words[words.index(f"--{name}") + 1] = str(path)
         words[words.index("latest")] = f"--at={datetime.fromtimestamp(second, UTC).isoformat()}"
         os.environ |= dict(word.split("=", 1) for word in shlex.split(export)[1:])

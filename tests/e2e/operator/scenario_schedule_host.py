@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.operator.scenario_schedule_host schedules FOLDER`: `balsadm backup schedule` under systemd.
+"""`python -m tests.e2e.operator.scenario_schedule_host schedules DIRECTORY`: `balsadm backup schedule` under systemd.
 
 The host shares the sandbox's network: the member and the object store listen on 127.0.0.1.
 """
@@ -17,12 +17,12 @@ from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.waiting import assert_eventually_equal
 
 BALSADM = f"{Path(sys.executable).with_name('balsadm')} --lang en"
-ODD_FOLDER = '/backup/100%i $HOME "of" it\'s\\n;'
+ODD_DIRECTORY = '/backup/100%i $HOME "of" it\'s\\n;'
 ODD_SECRET = "a/b+c $HOME %n \"d\" 'e' \\f `g` #h"
 
 
-def backups_in(host: SystemdHost, folder: str) -> list[dict[str, object]]:
-    listed = host.run(f"{BALSADM} -w json backup list --target {shlex.quote(folder)}")
+def backups_in(host: SystemdHost, directory: str) -> list[dict[str, object]]:
+    listed = host.run(f"{BALSADM} -w json backup list --target {shlex.quote(directory)}")
     backups: list[dict[str, object]] = json.loads(listed)["result"]["backups"]
     return backups
 
@@ -36,13 +36,13 @@ def assert_no_unit_remains(host: SystemdHost) -> None:
 
 def timer(host: SystemdHost) -> None:
     """The first backup is shown, the timer makes the next one, and `--remove` leaves nothing."""
-    target = shlex.quote(ODD_FOLDER)
+    target = shlex.quote(ODD_DIRECTORY)
     output = host.run(f"{BALSADM} backup schedule --every 1m --target {target}")
     print(output, flush=True)
     assert "  verified " in output
-    first = len(backups_in(host, ODD_FOLDER))
+    first = len(backups_in(host, ODD_DIRECTORY))
     host.wait(f"test $(ls {target}/*/manifest.json | wc -l) -gt {first}")
-    assert {backup["state"] for backup in backups_in(host, ODD_FOLDER)} == {"proven"}
+    assert {backup["state"] for backup in backups_in(host, ODD_DIRECTORY)} == {"proven"}
     assert host.run("systemctl is-enabled balsad-backup-prod.timer") == "enabled\n"
 
     host.run(f"{BALSADM} backup schedule --remove")

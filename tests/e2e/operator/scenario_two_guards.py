@@ -24,8 +24,8 @@ ALERT_AFTER_S = 180
 
 
 def allow_ssh(cluster):
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", cluster.folder / "ssh"], check=True)
-    key, public = (cluster.folder / "ssh").read_text(), (cluster.folder / "ssh.pub").read_text()
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", cluster.directory / "ssh"], check=True)
+    key, public = (cluster.directory / "ssh").read_text(), (cluster.directory / "ssh.pub").read_text()
     for host in cluster.hosts:
         host.run("rm -rf /etc/ssh/ssh_config.d; mkdir -p /run/sshd ~root/.ssh; mount -t tmpfs -o mode=700 - ~root/.ssh")
         home = host.run("rm -f ~root/.bashrc; usermod -p '*' root; echo ~root").strip()
@@ -76,7 +76,7 @@ def three_disasters(cluster):
     guards = first, second
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     allow_ssh(cluster)
-    with s3(cluster.folder) as (url, settings):
+    with s3(cluster.directory) as (url, settings):
         for host in cluster.hosts:
             host.run(f"hostname {cluster.name(host)}")
             serve_s3(f"/run/netns/{host.name}", urlsplit(settings["endpoint"]).port)

@@ -57,7 +57,7 @@ def upgrade(cluster: TlsCluster, *words: str, code: int = 0) -> dict:
 
 def release(cluster: TlsCluster, series: str) -> str:
     """A small archive that starts the real etcd. `up_and_down` covers copying a whole release."""
-    return scripted_release(cluster.folder, f"etcd-{series}", series)
+    return scripted_release(cluster.directory, f"etcd-{series}", series)
 
 
 def follower_hosts(cluster: TlsCluster) -> list[SystemdHost]:
@@ -107,10 +107,10 @@ def round_trip(cluster: TlsCluster) -> None:
     )
     reconfigure(cluster, cluster.hosts[1], config={"experimental-corrupt-check-time": 600_000_000_000})
     enable_users(cluster)
-    before, target = configuration(cluster), f"--target={cluster.folder}/backups"
-    (cluster.folder / "backups").mkdir()
+    before, target = configuration(cluster), f"--target={cluster.directory}/backups"
+    (cluster.directory / "backups").mkdir()
     follower = subprocess.Popen([f"{sys.prefix}/bin/balsadm", "backup", "follow", target], stdout=sys.stderr)
-    wait_until(lambda: any((cluster.folder / "backups").glob("*/manifest.json")), "the first backup", timeout_s=120)
+    wait_until(lambda: any((cluster.directory / "backups").glob("*/manifest.json")), "the first backup", timeout_s=120)
     steps = [
         (("--to", release(cluster, "3.6")), HELD, "3.5"),
         (("--finalize",), NEW, "3.6"),
@@ -135,8 +135,8 @@ def round_trip(cluster: TlsCluster) -> None:
     assert configuration(cluster) == before
     for number, (revision, keys, moment) in enumerate(moments):
         at = moment if number % 2 else str(revision)
-        cluster.balsadm("restore", target, "--at", at, "--to-dir", f"{cluster.folder}/at-{number}", "--yes")
-        with open_store(f"{cluster.folder}/at-{number}/member/snap/db") as store:
+        cluster.balsadm("restore", target, "--at", at, "--to-dir", f"{cluster.directory}/at-{number}", "--yes")
+        with open_store(f"{cluster.directory}/at-{number}/member/snap/db") as store:
             restored = {key for key in cluster.acknowledged if store.get(key)}
             if at == moment:
                 assert KeyValue.FromString(store.get(b"step")).value == str(number).encode()
@@ -149,7 +149,7 @@ def round_trip(cluster: TlsCluster) -> None:
 
 def balsad_and_back(cluster: TlsCluster) -> None:
     """BALSAD_ARCHIVE names a real archive; without it, a script starts this checkout."""
-    archive = os.environ.get("BALSAD_ARCHIVE") or scripted_release(cluster.folder, "balsad", "balsad")
+    archive = os.environ.get("BALSAD_ARCHIVE") or scripted_release(cluster.directory, "balsad", "balsad")
     before = configuration(cluster)
     with application(cluster):
         assert cluster.balsadm("upgrade", "--check", "--to", "balsad")["result"]["ready"]
@@ -170,11 +170,11 @@ def balsad_and_back(cluster: TlsCluster) -> None:
 def balsad_levels(cluster: TlsCluster) -> None:
     """To balsad and 3.6 at once, then to etcd 3.5 without the journal."""
     with application(cluster):
-        upgrade(cluster, "--to", scripted_release(cluster.folder, "balsad", "balsad"), "--level", "3.6")
+        upgrade(cluster, "--to", scripted_release(cluster.directory, "balsad", "balsad"), "--level", "3.6")
         assert_state(cluster, HELD, "3.5")
         upgrade(cluster, "--finalize")
         assert_state(cluster, NEW, "3.6")
-        os.rename(cluster.folder / "state", cluster.folder / "state-of-another-machine")
+        os.rename(cluster.directory / "state", cluster.directory / "state-of-another-machine")
         assert ids(upgrade(cluster, "--rollback", code=3)) == {"upgrade-no-record"}
         assert upgrade(cluster, "--to", release(cluster, "3.5"))["result"]["downgraded_to"] == "3.5"
         assert_state(cluster, OLD, "3.5")
@@ -231,13 +231,13 @@ def check_remedies(cluster: TlsCluster) -> None:
 def crashing_program(cluster: TlsCluster) -> None:
     before, pids = configuration(cluster), cluster.pids()
     with application(cluster):
-        always = scripted_release(cluster.folder, "always", "3.6", "echo 'panic: broken' >&2; exit 2")
+        always = scripted_release(cluster.directory, "always", "3.6", "echo 'panic: broken' >&2; exit 2")
         assert ids(upgrade(cluster, "--to", always, code=1)) == {"upgrade-rehearsal"}
         assert (configuration(cluster), cluster.pids()) == (before, pids)
 
         victim = follower_hosts(cluster)[1]
         victim.write("/etc/crash", "")
-        sometimes = scripted_release(cluster.folder, "sometimes", "3.6", "test ! -e /etc/crash || exit 2")
+        sometimes = scripted_release(cluster.directory, "sometimes", "3.6", "test ! -e /etc/crash || exit 2")
         assert ids(upgrade(cluster, "--to", sometimes, "--timeout=45s", code=1)) - {"installer-reverts"} == {
             "roll-timeout"
         }
@@ -261,10 +261,10 @@ def unreachable_host(cluster: TlsCluster) -> None:
     """A host loses its network when its member starts the new program. The upgrade is rolled back, then resumed."""
     before = configuration(cluster)
     cut = "if [ -e /etc/cut ]; then . /etc/cut; rm /etc/cut; fi"
-    command = ("--to", scripted_release(cluster.folder, "cutting", "3.6", cut), "--timeout=45s")
+    command = ("--to", scripted_release(cluster.directory, "cutting", "3.6", cut), "--timeout=45s")
     for then in (("--rollback",), command):
         victim = follower_hosts(cluster)[0]
-        ssh_entry, hidden = cluster.folder / f"{victim.address}.pid", cluster.folder / "hidden.pid"
+        ssh_entry, hidden = cluster.directory / f"{victim.address}.pid", cluster.directory / "hidden.pid"
         victim.write("/etc/cut", f"ip link set near-{victim.name} down\n")
         watcher = threading.Thread(
             target=lambda victim=victim, entry=ssh_entry, hidden=hidden: (
@@ -365,10 +365,10 @@ def from_3_4(cluster: TlsCluster) -> None:
 def guard_sends_no_alert(cluster: TlsCluster) -> None:
     """A running guard does not report the planned restarts, but does report a crash afterwards."""
     with Webhook() as webhook:
-        with (cluster.folder / "clusters.toml").open("a") as config:
-            config.write(f'[clusters.prod.backup]\ntarget = "{cluster.folder}/backups"\n{webhook.toml()}')
-        with running_guard(cluster.folder / "guard"):
-            wait_until(lambda: any((cluster.folder / "backups").glob("*/manifest.json")), "the guard's first backup")
+        with (cluster.directory / "clusters.toml").open("a") as config:
+            config.write(f'[clusters.prod.backup]\ntarget = "{cluster.directory}/backups"\n{webhook.toml()}')
+        with running_guard(cluster.directory / "guard"):
+            wait_until(lambda: any((cluster.directory / "backups").glob("*/manifest.json")), "the guard's first backup")
             upgrade(cluster, "--to", release(cluster, "3.6"))
             upgrade(cluster, "--finalize")
             assert_state(cluster, NEW, "3.6")

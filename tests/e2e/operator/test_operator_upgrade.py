@@ -11,10 +11,10 @@ from tests.kit.hosts.tls_cluster import play, server_command
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
-def run(scenario: str, layout: str, folder: Path, server: str = "3.5") -> None:
+def run(scenario: str, layout: str, directory: Path, server: str = "3.5") -> None:
     for series in ("3.6", "3.7"):
         server_command(series)  # skips the test without that release
-    play("tests.e2e.operator.scenario_upgrade", scenario, folder, layout=layout, server=server)
+    play("tests.e2e.operator.scenario_upgrade", scenario, directory, layout=layout, server=server)
 
 
 def test_an_upgrade_is_held_finalized_and_rolled_back_under_load(tmp_path: Path) -> None:

@@ -58,24 +58,24 @@ def unpacked_sdist(checkout: Path, tmp_path: Path) -> Path:
 class Venv:
     """A virtualenv outside this repository; its programs see no PYTHONPATH."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        subprocess.run([sys.executable, "-m", "venv", directory], check=True)
         self.before = set(self._files())
 
     def _files(self) -> Iterator[Path]:
-        for path in self.folder.rglob("*"):
+        for path in self.directory.rglob("*"):
             if path.name != "__pycache__" and path.suffix != ".pyc":
                 yield path
 
     def command(self, name: str) -> tuple[str, ...]:
-        return ("/usr/bin/env", "-u", "PYTHONPATH", str(self.folder / "bin" / name))
+        return ("/usr/bin/env", "-u", "PYTHONPATH", str(self.directory / "bin" / name))
 
     def pip(self, *arguments: str, **environ: str) -> str:
         command = [*self.command("python"), "-m", "pip", *arguments]
         done = subprocess.run(
             command,
-            cwd=self.folder,
+            cwd=self.directory,
             env={**clean_environment(), **environ},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -86,7 +86,7 @@ class Venv:
         return done.stdout
 
     def tag(self) -> str:
-        (wheel,) = self.folder.glob("lib/python*/site-packages/balsad-*.dist-info/WHEEL")
+        (wheel,) = self.directory.glob("lib/python*/site-packages/balsad-*.dist-info/WHEEL")
         (tag,) = [line for line in wheel.read_text().splitlines() if line.startswith("Tag: ")]
         return tag.removeprefix("Tag: ")
 
@@ -97,14 +97,14 @@ class Venv:
         assert lines[0] == f"etcd Version: {ETCD_VERSION}"
         return lines[4]
 
-    def serves(self, folder: Path, *flags: str) -> str:
+    def serves(self, directory: Path, *flags: str) -> str:
         """Put, get, back up and look at the backup, with the installed programs alone; what the log says who it is."""
-        with start(Program("installed balsad", self.command("etcd")), folder / "data", *flags) as member:
+        with start(Program("installed balsad", self.command("etcd")), directory / "data", *flags) as member:
             tool = [*self.command("etcdctl"), f"--endpoints={member.client_url}"]
             assert run_tool(*tool, "put", "a", "1") == "OK\n"
             assert run_tool(*tool, "get", "a") == "a\n1\n"
             assert member.etcdctl("get", "a") == "a\n1\n"
-            backup = str(folder / "backup.db")
+            backup = str(directory / "backup.db")
             run_tool(*tool, "snapshot", "save", backup)
         assert run_tool(*self.command("etcdutl"), "snapshot", "status", backup) == etcdutl("snapshot", "status", backup)
         return next(line for line in member.log_path.read_text().splitlines() if "balsad runs in place of etcd" in line)
@@ -112,7 +112,7 @@ class Venv:
     def without_balsad(self) -> list[Path]:
         """What is there after `pip uninstall`, beside what was there before and what belongs to others."""
         self.pip("uninstall", "-y", "balsad")
-        (packages,) = self.folder.glob("lib/python*/site-packages")
+        (packages,) = self.directory.glob("lib/python*/site-packages")
         others = importlib.metadata.distributions(path=[str(packages)])
         owned = {Path(os.path.normpath(file.locate())) for other in others for file in other.files}
         owned |= {parent for path in owned for parent in path.parents}
@@ -163,8 +163,8 @@ def test_pure_python_install_from_the_sdist(how: str, unpacked_sdist: Path, tmp_
     assert "balsad: installed without compiled modules: " in output
     assert venv.tag() == "py3-none-any"
     assert '"compiled":false' in venv.form() and why in venv.form()
-    assert not list(venv.folder.glob("lib/python*/site-packages/balsad/**/*.so"))
-    assert not list(venv.folder.glob("lib/python*/site-packages/balsad__mypyc*"))
+    assert not list(venv.directory.glob("lib/python*/site-packages/balsad/**/*.so"))
+    assert not list(venv.directory.glob("lib/python*/site-packages/balsad__mypyc*"))
     who = venv.serves(tmp_path)
     assert '"compiled":false' in who and why in who
     assert venv.without_balsad() == []

@@ -14,7 +14,7 @@ from balsad.balsadm.backup.formats.metrics import HELP
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Program, balsad, fetch, newest, real_34
 
-FOLDER = Path(__file__).resolve().parents[3] / "packaging" / "monitoring"
+DIRECTORY = Path(__file__).resolve().parents[3] / "packaging" / "monitoring"
 SERVERS: dict[str, Callable[[], Program]] = {
     "etcd 3.4": real_34,
     "etcd 3.5": lambda: newest("3.5"),
@@ -32,11 +32,11 @@ def metrics_in(expressions: list[str]) -> set[str]:
 def asked() -> set[str]:
     rules = [
         rule["expr"]
-        for path in FOLDER.glob("*.rules.yaml")
+        for path in DIRECTORY.glob("*.rules.yaml")
         for group in yaml.safe_load(path.read_text())["groups"]
         for rule in group["rules"]
     ]
-    dashboard = json.loads((FOLDER / "etcd.dashboard.json").read_text())
+    dashboard = json.loads((DIRECTORY / "etcd.dashboard.json").read_text())
     return metrics_in(rules + [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]])
 
 

@@ -31,18 +31,18 @@ def host(at: int) -> str:
 class Members:
     """Members that know nothing of each other but the domain."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.processes: list[subprocess.Popen[bytes]] = []
         self.logs: list[Path] = []
 
     def start(self, at: int, program: Program, *flags: str, scheme: str = "http") -> subprocess.Popen[bytes]:
         name = f"m{at + 1}"
-        log = self.folder / f"{name}.log"
+        log = self.directory / f"{name}.log"
         command = [
             *program.command,
             f"--name={name}",
-            f"--data-dir={self.folder / name}",
+            f"--data-dir={self.directory / name}",
             f"--listen-client-urls=http://127.0.0.1:{12379 + 1000 * at}",
             f"--advertise-client-urls=http://{host(at)}:{12379 + 1000 * at}",
             f"--listen-peer-urls={scheme}://127.0.0.1:{12380 + 1000 * at}",
@@ -98,7 +98,7 @@ def founds(dns: DnsServer, members: Members, kinds: str, *, secure: bool = False
     """Bootstrap a cluster of these kinds of members from SRV records, and check that both etcdctls discover it."""
     dns.zone = zone(len(kinds), secure=secure, name=name)
     flags = [f"--discovery-srv={DOMAIN}"]
-    ca = Authority(members.folder)
+    ca = Authority(members.directory)
     if name:
         flags.append(f"--discovery-srv-name={name.removeprefix('-')}")
     for at, kind in enumerate(kinds):
@@ -183,13 +183,13 @@ def refusals(dns: DnsServer, members: Members) -> None:
 STORIES = {story.__name__: story for story in (ooo, orr, named, secure, long, refusals)}
 
 
-def run(name: str, folder: Path) -> None:
-    config = folder / "resolv.conf"
+def run(name: str, directory: Path) -> None:
+    config = directory / "resolv.conf"
     config.write_text("nameserver 127.0.0.1\n")
     for command in (["ip", "link", "set", "lo", "up"], ["mount", "--bind", str(config), "/etc/resolv.conf"]):
         subprocess.run(command, check=True)
     dns = DnsServer(Zone(), 53)
-    members = Members(folder)
+    members = Members(directory)
     try:
         STORIES[name](dns, members)
     except BaseException:

@@ -268,11 +268,11 @@ def test_what_a_learner_refuses_goes_to_a_voter(server: Server, run: Run) -> Non
 
 def test_a_late_answer(server: Server, run: Run) -> None:
     left: list[float] = []
-    go_on = threading.Event()
+    resume = threading.Event()
 
     def slow(request: bytes, context: grpc.ServicerContext) -> bytes:
         left.append(context.time_remaining())
-        go_on.wait(10)
+        resume.wait(10)
         return found()(request, context)
 
     server.on["Range"] = slow
@@ -286,7 +286,7 @@ def test_a_late_answer(server: Server, run: Run) -> None:
             assert (await client.kv.get("k", timeout=TIMEOUT_S)).count == 1
 
     run(main)
-    go_on.set()
+    resume.set()
     assert 0 < left[0] <= 2.1
 
 
@@ -578,8 +578,8 @@ def test_a_stream_that_fails(server: Server, run: Run) -> None:
 
 
 def test_close_fails_calls_in_progress(server: Server, run: Run) -> None:
-    go_on = threading.Event()
-    server.on["Range"] = lambda _r, _c: (go_on.wait(5), b"")[1]
+    resume = threading.Event()
+    server.on["Range"] = lambda _r, _c: (resume.wait(5), b"")[1]
 
     async def main(loop: Any) -> None:
         client = Client([server.address], loop=loop)
@@ -593,7 +593,7 @@ def test_close_fails_calls_in_progress(server: Server, run: Run) -> None:
             await client.kv.get("k")
 
     run(main)
-    go_on.set()
+    resume.set()
 
 
 def test_new_endpoints_are_used_at_once(server: Server, run: Run) -> None:

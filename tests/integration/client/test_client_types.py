@@ -86,28 +86,28 @@ def programs() -> dict[str, str]:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     for name, text in programs().items():
         (tmp_path / f"{name}.py").write_text(text)
     return tmp_path
 
 
 @pytest.mark.long
-def test_mypy_strict(folder: Path) -> None:
+def test_mypy_strict(directory: Path) -> None:
     # With the project's own settings, which are strict, what `make lint` remembers of the source spares reading it.
     command = [sys.executable, "-m", "mypy", "--no-error-summary", "--warn-unused-ignores", "--no-pretty"]
-    done = subprocess.run([*command, *folder.glob("*.py")], cwd=ROOT, capture_output=True, text=True)
+    done = subprocess.run([*command, *directory.glob("*.py")], cwd=ROOT, capture_output=True, text=True)
 
     assert (done.stdout, done.stderr) == ("", "")
 
 
 @pytest.mark.long
-def test_pyright_strict(folder: Path) -> None:
+def test_pyright_strict(directory: Path) -> None:
     program = shutil.which("pyright")
     if program is None:
         pytest.skip("pyright is not installed: npm install -g pyright")
     settings = {"typeCheckingMode": "strict", "extraPaths": [str(ROOT / "src")], "include": ["."]}
-    (folder / "pyrightconfig.json").write_text(json.dumps(settings))
-    done = subprocess.run([program, "--pythonpath", sys.executable, "-p", folder], capture_output=True, text=True)
+    (directory / "pyrightconfig.json").write_text(json.dumps(settings))
+    done = subprocess.run([program, "--pythonpath", sys.executable, "-p", directory], capture_output=True, text=True)
 
     assert done.returncode == 0, done.stdout + done.stderr

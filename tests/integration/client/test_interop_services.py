@@ -51,8 +51,8 @@ def member() -> Iterator[Member]:
         yield member
 
 
-def environment(member: Member, folder: Path) -> dict[str, str]:
-    return {**clean_environment(), "ENDPOINT": member.endpoint, "QUEUE": str(folder), "PYTHONWARNINGS": "ignore"}
+def environment(member: Member, directory: Path) -> dict[str, str]:
+    return {**clean_environment(), "ENDPOINT": member.endpoint, "QUEUE": str(directory), "PYTHONWARNINGS": "ignore"}
 
 
 def call(url: str) -> int:

@@ -427,10 +427,10 @@ OLD_GROUPS = {
 
 
 @contextlib.contextmanager
-def pair(make: Program, folder: Path) -> Iterator[tuple[Member, Member]]:
+def pair(make: Program, directory: Path) -> Iterator[tuple[Member, Member]]:
     """Two members that run the same program."""
     with contextlib.ExitStack() as stack:
-        members = [stack.enter_context(start(make, folder / name, *FLAGS)) for name in ("one", "two")]
+        members = [stack.enter_context(start(make, directory / name, *FLAGS)) for name in ("one", "two")]
         yield members[0], members[1]
 
 
@@ -439,21 +439,21 @@ def newest(line: str) -> Program:
 
 
 @contextlib.contextmanager
-def settled_pair(line: str, folder: Path) -> Iterator[tuple[Member, Member]]:
+def settled_pair(line: str, directory: Path) -> Iterator[tuple[Member, Member]]:
     """Two real servers of a line, once both tell the version of their storage, which snapshots have, too."""
-    with pair(newest(line), folder) as servers:
+    with pair(newest(line), directory) as servers:
         for server in servers:
             # It follows the version of the cluster, as soon as the member next looks.
             wait_for(lambda server=server: server.get("/version").get("storage") == f"{line}.0", 120)
         yield servers
 
 
-def tools_of(line: str, folder: Path, servers: tuple[Member, Member]) -> tuple[Tool, Tool]:
+def tools_of(line: str, directory: Path, servers: tuple[Member, Member]) -> tuple[Tool, Tool]:
     """Ours, and the newest real ones of a line, each with its server."""
     theirs = {name: [judge(line, name)] for name in ("etcdctl", "etcdutl")}
     return (
-        Tool("ours", folder, ours_commands(), servers[0].address),
-        Tool("theirs", folder, theirs, servers[1].address),
+        Tool("ours", directory, ours_commands(), servers[0].address),
+        Tool("theirs", directory, theirs, servers[1].address),
     )
 
 

@@ -27,13 +27,13 @@ def tool(tmp_path: Path) -> Iterator[Tool]:
 
 def test_a_value_can_be_printed_as_raw_bytes(tool: Tool) -> None:
     value = b"\0\xff\n no line's end"
-    (tool.folder / "value").write_bytes(value)
+    (tool.directory / "value").write_bytes(value)
 
     tool.run("etcdctl put a < value; etcdctl put ab 2; etcdctl get a --raw > copy")
     missing = tool.run("etcdctl get nosuch --raw")
     several = tool.run("etcdctl get --prefix a --raw")
 
-    assert (tool.folder / "copy").read_bytes() == value
+    assert (tool.directory / "copy").read_bytes() == value
     assert (missing.status, missing.out, missing.err) == (1, "", "Error: key not found")
     assert (several.status, several.out, several.err) == (1, "", "Error: --raw writes one value, but 2 keys were found")
 
@@ -98,7 +98,7 @@ def test_a_blocked_command_reports_what_it_waits_for(command: str, tmp_path: Pat
         tool = Tool("ours", tmp_path, ours_commands(), f"127.0.0.1:{silent.getsockname()[1]}")
         process = subprocess.Popen(
             ["bash", "-c", f"exec etcdctl --dial-timeout=100ms {command} <<< $'\\n\\n\\n'"],
-            cwd=tool.folder,
+            cwd=tool.directory,
             env=tool.env,
             stderr=subprocess.PIPE,
             text=True,

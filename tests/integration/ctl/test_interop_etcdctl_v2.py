@@ -257,8 +257,8 @@ etcdctl backup --data-dir
 ]
 
 
-def pair(folder: Path, theirs: str) -> tuple[Tool, Tool]:
-    tools = Tool("ours", folder, ours_commands()), Tool("theirs", folder, {"etcdctl": [theirs]})
+def pair(directory: Path, theirs: str) -> tuple[Tool, Tool]:
+    tools = Tool("ours", directory, ours_commands()), Tool("theirs", directory, {"etcdctl": [theirs]})
     for tool in tools:
         tool.env["ETCDCTL_API"] = "2"
     return tools
@@ -275,11 +275,11 @@ def at(tool: Tool, member: Member) -> Tool:
 
 
 @contextlib.contextmanager
-def two_members(name: str, folder: Path, ours: Tool, theirs: Tool) -> Iterator[tuple[Tool, Tool]]:
+def two_members(name: str, directory: Path, ours: Tool, theirs: Tool) -> Iterator[tuple[Tool, Tool]]:
     """A server for each of the two tools, both of the same make."""
     with (
-        start(program(name), folder / "ours", "--enable-v2") as first,
-        start(program(name), folder / "theirs", "--enable-v2") as second,
+        start(program(name), directory / "ours", "--enable-v2") as first,
+        start(program(name), directory / "theirs", "--enable-v2") as second,
     ):
         for member in (first, second):
             wait_until(lambda: member.get("/version")["etcdcluster"] != "not_decided")

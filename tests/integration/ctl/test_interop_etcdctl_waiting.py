@@ -21,13 +21,13 @@ pytestmark = [pytest.mark.real]
 
 
 @contextlib.contextmanager
-def two_tools(server: str, folder: Path) -> Iterator[list[Tool]]:
+def two_tools(server: str, directory: Path) -> Iterator[list[Tool]]:
     """Ours and theirs, each with a server of its own."""
     with contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(start(program(server), folder / name)) for name in ("one", "two")]
+        servers = [stack.enter_context(start(program(server), directory / name)) for name in ("one", "two")]
         yield [
-            Tool("ours", folder, ours_commands(), servers[0].address),
-            Tool("theirs", folder, {"etcdctl": [real_etcdctl()]}, servers[1].address),
+            Tool("ours", directory, ours_commands(), servers[0].address),
+            Tool("theirs", directory, {"etcdctl": [real_etcdctl()]}, servers[1].address),
         ]
 
 
@@ -49,11 +49,11 @@ class Waiting:
 
     def __init__(self, tool: Tool, line: str, name: str = "waiting") -> None:
         self.tool = tool
-        self.path = tool.folder / f"{name}.out"
+        self.path = tool.directory / f"{name}.out"
         with open(self.path, "wb") as out, open(self.path.with_suffix(".err"), "wb") as err:
             self.process = subprocess.Popen(
                 ["bash", "-c", f"exec {line}"],
-                cwd=tool.folder,
+                cwd=tool.directory,
                 env=tool.env,
                 stdin=subprocess.PIPE,
                 stdout=out,
@@ -238,7 +238,7 @@ def test_a_lock_cancelled_while_waiting(pair: list[Tool]) -> None:
     for tool in pair:
         first = Waiting(tool, "etcdctl lock mutex")
         first.wait_for(2)
-        (tool.folder / "second").mkdir()
+        (tool.directory / "second").mkdir()
         second = tool.start("exec etcdctl lock mutex")
         count = "etcdctl get --prefix mutex/ --keys-only | grep -c mutex"
         wait_until(lambda tool=tool, count=count: tool.run(count).out == "2\n", "the second client waits")

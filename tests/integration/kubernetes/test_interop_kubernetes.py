@@ -32,8 +32,8 @@ def server() -> Program:
     return newest(line) if line else balsad()
 
 
-def run(program: str, folder: Path, **environment: str) -> None:
-    """Run a test program in `folder`; fails with what it says of the tests that failed."""
+def run(program: str, directory: Path, **environment: str) -> None:
+    """Run a test program in `directory`; fails with what it says of the tests that failed."""
     # Tests expect the name that `go test` gives the binary: it becomes the name of the field manager.
     _, package = PROGRAMS[program]
     command = [f"{Path(package).name}.test", "-test.v", "-test.timeout=55m"]
@@ -42,7 +42,7 @@ def run(program: str, folder: Path, **environment: str) -> None:
     done = subprocess.run(
         command,
         executable=storage_tests(program),
-        cwd=folder,
+        cwd=directory,
         env={**clean_environment(), **environment},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -50,11 +50,11 @@ def run(program: str, folder: Path, **environment: str) -> None:
         errors="replace",
         check=False,
     )
-    (folder / "output.txt").write_text(done.stdout)
+    (directory / "output.txt").write_text(done.stdout)
     ended = ENDED.findall(done.stdout)
     assert ended, done.stdout[-3000:]
     failed = [name for how, name in ended if how == "FAIL"]
-    assert not failed and done.returncode == 0, f"{failed}: see {folder / 'output.txt'}\n{done.stdout[-3000:]}"
+    assert not failed and done.returncode == 0, f"{failed}: see {directory / 'output.txt'}\n{done.stdout[-3000:]}"
 
 
 @pytest.mark.parametrize("program", ["storage", "cacher", "delegator"])

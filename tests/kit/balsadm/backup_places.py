@@ -31,7 +31,7 @@ Place = tuple[str, dict[str, Any]]
 
 
 @contextmanager
-def folder(scratch: Path) -> Iterator[Place]:
+def directory(scratch: Path) -> Iterator[Place]:
     path = scratch / "backups"
     path.mkdir()
     yield str(path), {}
@@ -177,4 +177,4 @@ def _ask(url: str, method: str, fields: dict[str, str], body: bytes = b"") -> No
     urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_S).close()
 
 
-PLACES = {"folder": folder, "s3": s3, "azure": azure, "gcs": gcs, "sftp": sftp}
+PLACES = {"directory": directory, "s3": s3, "azure": azure, "gcs": gcs, "sftp": sftp}

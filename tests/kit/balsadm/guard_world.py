@@ -177,7 +177,7 @@ class World:
     def work(self, guard: Guard) -> None:
         now = self.now + guard.ahead_s
         if guard.act is not None:
-            self.go_on(guard, now)
+            self.advance_action(guard, now)
             return
         facts = self.facts(guard)
         if facts is None:
@@ -239,7 +239,7 @@ class World:
             assert 2 * (len(healthy) - 1) > len(self.servers), f"{one} takes the majority"
         assert not self.joining, f"{one} while somebody changes members"
 
-    def go_on(self, guard: Guard, now: float) -> None:
+    def advance_action(self, guard: Guard, now: float) -> None:
         act = guard.act
         assert act is not None
         guard.left -= 1

@@ -27,7 +27,7 @@ WAIT_S = 400.0
 class Guards:
     """`count` of them, each with a state of its own, as on several machines; the target is one for all.
 
-    `networks`: the namespaces in which they run. `store`: settings of an object store, in place of a folder.
+    `networks`: the namespaces in which they run. `store`: settings of an object store, in place of a directory.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class Guards:
     ) -> None:
         self.cluster = cluster
         self._networks = networks
-        target = cluster.folder / "target"
+        target = cluster.directory / "target"
         target.mkdir()
         lines = ["", "[clusters.prod.backup]"]
         lines += [f'{name} = "{value}"' for name, value in (store or {"target": target}).items()]
@@ -50,11 +50,11 @@ class Guards:
         lines += [f'{name} = "{hours}"' for name, hours in actions.items()]
         with cluster.config.open("a") as file:
             file.write("\n".join(lines) + "\n")
-        self.logs = [cluster.folder / f"guard{at}.log" for at in range(count)]
+        self.logs = [cluster.directory / f"guard{at}.log" for at in range(count)]
         self.processes = [self._start(at) for at in range(count)]
 
     def _start(self, at: int) -> subprocess.Popen[bytes]:
-        environ = {**os.environ, "BALSAD_STATE_DIR": str(self.cluster.folder / f"guard{at}")}
+        environ = {**os.environ, "BALSAD_STATE_DIR": str(self.cluster.directory / f"guard{at}")}
         with self.logs[at].open("ab") as log:
             inside = ["ip", "netns", "exec", self._networks[at]] if self._networks else []
             return subprocess.Popen(
@@ -80,11 +80,11 @@ class Guards:
 
     def lost(self) -> set[str]:
         """The ids of members that guards take for lost."""
-        paths = self.cluster.folder.glob("guard*/guard/actions/prod.json")
+        paths = self.cluster.directory.glob("guard*/guard/actions/prod.json")
         return {id for path in paths for id in state.read(state.ActionState, str(path)).history.lost}
 
     def alerts(self):
-        paths = self.cluster.folder.glob("guard*/guard/prod.json")
+        paths = self.cluster.directory.glob("guard*/guard/prod.json")
         return [alert for path in paths for alert in state.read(state.AlertState, str(path)).troubles]
 
     def assert_quiet(self) -> None:
@@ -92,7 +92,7 @@ class Guards:
         for command in QUIET_COMMANDS:
             done = balsadm(*command)
             assert done.code == 0, f"{command[0]}: {done.out}{done.error}"
-        since, paths = time.time(), list(self.cluster.folder.glob("guard*/guard/prod.json"))
+        since, paths = time.time(), list(self.cluster.directory.glob("guard*/guard/prod.json"))
         self.wait(lambda: all(state.read(state.AlertState, str(path)).looked > since for path in paths), "a check")
         warnings = [alert for alert in self.alerts() if alert.seen > since and alert.severity != "info"]
         assert paths and not [alert for alert in warnings if alert.id not in UNRELATED]
@@ -103,7 +103,7 @@ class Guards:
 
     def repairs(self, at: int) -> str:
         """The journals of the repairs that it began and did not end."""
-        journals = self.cluster.folder.glob(f"guard{at}/repairs/*/journal.jsonl")
+        journals = self.cluster.directory.glob(f"guard{at}/repairs/*/journal.jsonl")
         return "".join(text for text in (path.read_text() for path in journals) if '"step": "end"' not in text)
 
     def journal(self) -> list[dict[str, Any]]:

@@ -34,15 +34,15 @@ def find(name: str) -> str:
     """A program of Kubernetes, or skip the test."""
     path = shutil.which(name, path=os.environ.get("KUBERNETES_BIN")) or shutil.which(name)
     if path is None:
-        pytest.skip(f"there is no {name}: KUBERNETES_BIN=FOLDER names where it is")
+        pytest.skip(f"there is no {name}: KUBERNETES_BIN=DIRECTORY names where it is")
     return path
 
 
 class Kubernetes:
     """A running control plane."""
 
-    def __init__(self, folder: Path, url: str) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, url: str) -> None:
+        self._directory = directory
         self.url = url
         config = {
             "apiVersion": "v1",
@@ -52,12 +52,12 @@ class Kubernetes:
             "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
             "current-context": "a",
         }
-        self.config = folder / "kubeconfig"
+        self.config = directory / "kubeconfig"
         self.config.write_text(json.dumps(config))
 
     def kubectl(self, *args: str, text: str = "", check: bool = True) -> str:
         """Run kubectl and return its output; `text` is its standard input."""
-        command = [find("kubectl"), f"--kubeconfig={self.config}", f"--cache-dir={self._folder}/cache", *args]
+        command = [find("kubectl"), f"--kubeconfig={self.config}", f"--cache-dir={self._directory}/cache", *args]
         done = subprocess.run(
             command, input=text, capture_output=True, text=True, timeout=120, env=clean_environment(), check=False
         )
@@ -80,19 +80,19 @@ class Kubernetes:
 
 
 @contextmanager
-def running(folder: Path, etcd_url: str, *flags: str, controllers: Sequence[str] = ()) -> Iterator[Kubernetes]:
+def running(directory: Path, etcd_url: str, *flags: str, controllers: Sequence[str] = ()) -> Iterator[Kubernetes]:
     """An API server on loopback and the controllers that finish deletions. `flags` override the server's."""
     server, manager = find("kube-apiserver"), find("kube-controller-manager")
-    key, public = folder / "accounts.key", folder / "accounts.pub"
+    key, public = directory / "accounts.key", directory / "accounts.pub"
     for command in (["genrsa", "-out", key, "2048"], ["rsa", "-in", key, "-pubout", "-out", public]):
         subprocess.run(["openssl", *command], check=True, capture_output=True)
-    (folder / "tokens.csv").write_text(f'{TOKEN},operator,1,"system:masters"\n')
-    (folder / "encryption.yaml").write_text(ENCRYPTION)
+    (directory / "tokens.csv").write_text(f'{TOKEN},operator,1,"system:masters"\n')
+    (directory / "encryption.yaml").write_text(ENCRYPTION)
     port = HeldPort()
     with ExitStack() as stack:
 
         def serve(name: str, *command: str) -> subprocess.Popen[bytes]:
-            log = stack.enter_context((folder / f"{name}.log").open("wb"))
+            log = stack.enter_context((directory / f"{name}.log").open("wb"))
             process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment()
             )
@@ -105,19 +105,19 @@ def running(folder: Path, etcd_url: str, *flags: str, controllers: Sequence[str]
             *(server, f"--etcd-servers={etcd_url}", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"),
             *(
                 f"--secure-port={port.number}",
-                f"--cert-dir={folder}/certificates",
-                f"--token-auth-file={folder}/tokens.csv",
+                f"--cert-dir={directory}/certificates",
+                f"--token-auth-file={directory}/tokens.csv",
             ),
             *("--service-account-issuer=https://kubernetes.default.svc", f"--service-account-key-file={public}"),
             *(f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.0.0.0/24"),
             *("--authorization-mode=AlwaysAllow", "--disable-admission-plugins=ServiceAccount"),
-            *("--endpoint-reconciler-type=none", f"--encryption-provider-config={folder}/encryption.yaml"),
+            *("--endpoint-reconciler-type=none", f"--encryption-provider-config={directory}/encryption.yaml"),
             *flags,
         )
-        kubernetes = Kubernetes(folder, f"https://127.0.0.1:{port.number}")
+        kubernetes = Kubernetes(directory, f"https://127.0.0.1:{port.number}")
         wait_until(
             lambda: kubernetes.kubectl("get", "--raw", "/readyz", check=False) == "ok",
-            lambda: (folder / "api.log").read_text()[-3000:],
+            lambda: (directory / "api.log").read_text()[-3000:],
             timeout_s=START_S,
             interval_s=0.2,
             process=api,

@@ -22,11 +22,11 @@ LOCALHOST = ("127.0.0.1", "localhost")
 class Authority:
     """A CA that issues certificates valid for both servers and clients.
 
-    With a `folder`, the CA certificate is written to `file` and `issue` writes its files beside it.
+    With a `directory`, the CA certificate is written to `file` and `issue` writes its files beside it.
     """
 
-    def __init__(self, folder: Path | None = None, name: str = "ca", *, lasts_s: float = LIFETIME_S) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path | None = None, name: str = "ca", *, lasts_s: float = LIFETIME_S) -> None:
+        self.directory = directory
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.certificate = (
             _builder(_subject(name), _subject(name), self.key, lasts_s)
@@ -34,8 +34,8 @@ class Authority:
             .sign(self.key, hashes.SHA256())
         )
         self.pem = self.certificate.public_bytes(Encoding.PEM)
-        if folder is not None:
-            self.file = str(folder / f"{name}.pem")
+        if directory is not None:
+            self.file = str(directory / f"{name}.pem")
             Path(self.file).write_bytes(self.pem)
 
     def issue_pem(
@@ -59,9 +59,9 @@ class Authority:
         self, name: str, hosts: Sequence[str] = LOOPBACK, *, common_name: str | None = None, lasts_s: float = LIFETIME_S
     ) -> tuple[str, str]:
         """Write NAME.pem and NAME-key.pem, and return their paths. The common name defaults to `name`."""
-        assert self.folder is not None, "this CA has no folder: use issue_pem"
+        assert self.directory is not None, "this CA has no directory: use issue_pem"
         certificate, key = self.issue_pem(name if common_name is None else common_name, hosts, lasts_s=lasts_s)
-        cert_file, key_file = self.folder / f"{name}.pem", self.folder / f"{name}-key.pem"
+        cert_file, key_file = self.directory / f"{name}.pem", self.directory / f"{name}-key.pem"
         cert_file.write_bytes(certificate)
         key_file.write_bytes(key)
         return str(cert_file), str(key_file)

@@ -111,17 +111,17 @@ class Kind:
     as_client: bool = True
     as_server: bool = True
 
-    def write(self, folder: Path) -> tuple[str, str, str]:
+    def write(self, directory: Path) -> tuple[str, str, str]:
         """Paths of the chain, its key and the trust file."""
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         parts = (
             ("chain.pem", b"".join([issued.pem for issued in self.chain])),
             ("key.pem", self.chain[0].key_pem),
             ("trust.pem", b"".join([issued.pem for issued in self.trust])),
         )
         for name, data in parts:
-            (folder / name).write_bytes(data)
-        return str(folder / "chain.pem"), str(folder / "key.pem"), str(folder / "trust.pem")
+            (directory / name).write_bytes(data)
+        return str(directory / "chain.pem"), str(directory / "key.pem"), str(directory / "trust.pem")
 
 
 KINDS: dict[str, Callable[[], Kind]] = {}

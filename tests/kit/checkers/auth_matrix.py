@@ -72,15 +72,15 @@ class Asker:
 
 
 @contextlib.contextmanager
-def askers(program: Program, folder: Path, *flags: str) -> Iterator[tuple[Member, dict[str, Asker], AuthCalls]]:
+def askers(program: Program, directory: Path, *flags: str) -> Iterator[tuple[Member, dict[str, Asker], AuthCalls]]:
     """A member with users and roles, all kinds of callers, and a client for root."""
     authority = Authority()
     certificate, key = authority.issue_pem("server")
-    (folder / "ca.crt").write_bytes(authority.pem)
-    (folder / "server.crt").write_bytes(certificate)
-    (folder / "server.key").write_bytes(key)
+    (directory / "ca.crt").write_bytes(authority.pem)
+    (directory / "server.crt").write_bytes(certificate)
+    (directory / "server.key").write_bytes(key)
     flags = (*flags, "--bcrypt-cost=4")
-    with start(program, folder / "data", *flags) as member, connect(member.address) as calls:
+    with start(program, directory / "data", *flags) as member, connect(member.address) as calls:
         for role, kind in (("reads", READ), ("writes", WRITE)):
             calls.add_role(role, auth_pb2.Permission(permType=kind, key=KEY))  # type: ignore[arg-type]
         calls.add_user("guest", "pw")
@@ -91,13 +91,13 @@ def askers(program: Program, folder: Path, *flags: str) -> Iterator[tuple[Member
     secure = f"127.0.0.1:{secure_port.number}"
     flags += (
         "--client-cert-auth",
-        f"--trusted-ca-file={folder}/ca.crt",
-        f"--cert-file={folder}/server.crt",
-        f"--key-file={folder}/server.key",
+        f"--trusted-ca-file={directory}/ca.crt",
+        f"--cert-file={directory}/server.crt",
+        f"--key-file={directory}/server.key",
         f"--listen-client-urls={member.client_url},https://{secure}",
     )
     with (
-        start(program, folder / "data", *flags, like=member) as member,
+        start(program, directory / "data", *flags, like=member) as member,
         connect(member.address) as calls,
         connect(secure, authority.credentials("reader")) as by_certificate,
     ):

@@ -28,10 +28,10 @@ def free_port() -> int:
 class RealEtcd:
     """One member in a directory; `start` and `stop` it as often as needed."""
 
-    def __init__(self, folder: Path) -> None:
-        self.data_dir = folder / "real.etcd"
+    def __init__(self, directory: Path) -> None:
+        self.data_dir = directory / "real.etcd"
         self.db = self.data_dir / "member" / "snap" / "db"
-        self._log = folder / "real.log"
+        self._log = directory / "real.log"
         self._process: subprocess.Popen[bytes] | None = None
         self._channel: Any = None
 

@@ -22,13 +22,13 @@ def _free_ports(count: int) -> list[int]:
 
 
 @contextmanager
-def real_member(folder: Path, *flags: str) -> Iterator[str]:
+def real_member(directory: Path, *flags: str) -> Iterator[str]:
     """Start a real etcd, and yield its client URL once it is healthy."""
     client, peer = _free_ports(2)
     client_url, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
     command = [
         judge("3.5"),
-        f"--data-dir={folder}/data",
+        f"--data-dir={directory}/data",
         f"--listen-client-urls={client_url}",
         f"--advertise-client-urls={client_url}",
         f"--listen-peer-urls={peer_url}",
@@ -54,7 +54,7 @@ def _wait_until_healthy(url: str) -> None:
     wait_until(lambda: "true" in _get(f"{url}/health"), "the real etcd is healthy", ignoring=OSError)
 
 
-def real_scrape(folder: Path) -> str:
-    with real_member(folder, "--metrics=extensive") as url:
+def real_scrape(directory: Path) -> str:
+    with real_member(directory, "--metrics=extensive") as url:
         # The cluster's version is decided a moment after the start.
         return wait_until(lambda: "etcd_cluster_version" in (text := _get(f"{url}/metrics")) and text)

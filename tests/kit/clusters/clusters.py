@@ -54,8 +54,8 @@ def _lists_unstarted_member(seat: Seat, peer_url: str) -> bool:
 
 
 class Cluster:
-    def __init__(self, folder: Path, seats: list[Seat], flags: tuple[str, ...]) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, seats: list[Seat], flags: tuple[str, ...]) -> None:
+        self.directory = directory
         self.seats = seats
         self.flags = flags
         self.members: dict[str, Member] = {}
@@ -73,7 +73,7 @@ class Cluster:
         seat = self.seat(name)
         member = Member(
             program,
-            self.folder / (data or name),
+            self.directory / (data or name),
             (f"--name={name}", f"--initial-cluster={self.initial}", *_FLAGS, *self.flags, *flags),
             _Ports(seat),  # type: ignore[arg-type]
         )
@@ -232,9 +232,9 @@ class Load:
 
 
 @contextlib.contextmanager
-def cluster(folder: Path, programs: dict[str, Program], *flags: str) -> Iterator[Cluster]:
+def cluster(directory: Path, programs: dict[str, Program], *flags: str) -> Iterator[Cluster]:
     """Start a new cluster, wait until it is healthy, and stop it when the block ends."""
-    new_cluster = Cluster(folder, [Seat(name) for name in programs], flags)
+    new_cluster = Cluster(directory, [Seat(name) for name in programs], flags)
     try:
         for name, program in programs.items():
             new_cluster.start(name, program)

@@ -183,7 +183,7 @@ def frozen(cluster: FaultCluster, name: str = VICTIM) -> Iterator[None]:
 def partitioned(cluster: FaultCluster, name: str = VICTIM) -> Iterator[None]:
     cluster.network.isolate(name)
     yield
-    cluster.network.mend()
+    cluster.network.heal()
 
 
 @contextmanager
@@ -197,7 +197,7 @@ def partitioned_one_way(cluster: FaultCluster, name: str = VICTIM) -> Iterator[N
         cluster.network.inside(other, "iptables", "-w", "-A", "INPUT", *posts, "-j", "DROP")
     cluster.network.inside(name, "iptables", "-w", "-A", "INPUT", "-p", "tcp", "--dport", "2380", "-j", "DROP")
     yield
-    cluster.network.mend()
+    cluster.network.heal()
 
 
 @contextmanager

@@ -47,19 +47,19 @@ class Members:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         network: Network,
         names: Iterable[str] = ("m1", "m2", "m3"),
         flags: tuple[str, ...] = (),
         value_bytes: int = 0,
     ) -> None:
-        self.folder = folder
+        self.directory = directory
         self.network = network
         self.names = list(names)
         self.flags = flags
         self.history = History()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.data_dirs = {name: folder / name for name in self.names}
+        self.data_dirs = {name: directory / name for name in self.names}
         self._initial = list(self.names)
         self._value_bytes = value_bytes
         self._probes = 0
@@ -86,7 +86,7 @@ class Members:
             *self.flags,
             *flags,
         ]
-        with (self.folder / f"{name}.log").open("ab") as log:
+        with (self.directory / f"{name}.log").open("ab") as log:
             self.processes[name] = launch(command, log, clean_environment(), network=name)
 
     def kill(self, name: str) -> None:
@@ -117,7 +117,7 @@ class Members:
                     self.kill(name)
 
     def logs(self, lines: int = 25) -> str:
-        return "\n".join(log_tail(path.name, path, lines) for path in sorted(self.folder.glob("*.log")))
+        return "\n".join(log_tail(path.name, path, lines) for path in sorted(self.directory.glob("*.log")))
 
     def note(self, what: str) -> None:
         """Print the test's progress."""

@@ -180,7 +180,7 @@ class End:
 @contextlib.asynccontextmanager
 async def end(
     member_id: int,
-    folder: Path,
+    directory: Path,
     *,
     cluster_id: int = 0xC1,
     tls: PeerTls | None = None,
@@ -197,8 +197,8 @@ async def end(
     transport = PeerTransport(
         member_id=member_id, cluster_id=cluster_id, urls=[url], backend=inbox, env=env, tls=tls, **timeouts
     )
-    folder.mkdir(parents=True, exist_ok=True)
-    snapshotter = Snapshotter(env.disk, str(folder))
+    directory.mkdir(parents=True, exist_ok=True)
+    snapshotter = Snapshotter(env.disk, str(directory))
     listener = peer_server(transport, pages, disk=env.disk, snapshotter=snapshotter, tls=tls, http2=http2)
     await listener.listen_bound(sock, secure=tls is not None)
     try:
@@ -231,7 +231,7 @@ class RaftMember:
         name: str,
         sock: socket.socket,
         urls: dict[str, str],
-        folder: Path,
+        directory: Path,
         *,
         token: str = "etcd-cluster",
         tls: PeerTls | None = None,
@@ -283,9 +283,9 @@ class RaftMember:
         self.transport = PeerTransport(
             member_id=self.id, cluster_id=self.cluster_id, urls=[urls[name]], backend=self, env=env, tls=tls
         )
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         self.listener = peer_server(
-            self.transport, self.pages, disk=env.disk, snapshotter=Snapshotter(env.disk, str(folder)), tls=tls
+            self.transport, self.pages, disk=env.disk, snapshotter=Snapshotter(env.disk, str(directory)), tls=tls
         )
         self._is_secure = tls is not None
         for member in cluster.members():

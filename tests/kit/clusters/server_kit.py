@@ -201,10 +201,10 @@ class StillMember(InlineMember):
             self.wants_space.append(done)
 
 
-def config_of(folder: Path | str, **fields: Any) -> ServerConfig:
+def config_of(directory: Path | str, **fields: Any) -> ServerConfig:
     peer = "http://127.0.0.1:1"
     values: dict[str, Any] = {
-        "data_dir": os.path.join(folder, "data"),
+        "data_dir": os.path.join(directory, "data"),
         "initial_advertise_peer_urls": (parse_url(peer),),
         "initial_cluster": f"default={peer}",
         "heartbeat_interval_ms": 10,
@@ -258,10 +258,10 @@ class Running:
 
 @asynccontextmanager
 async def running(
-    folder: Path | str, *, disk: Disk | None = None, clock: Clock | None = None, **fields: Any
+    directory: Path | str, *, disk: Disk | None = None, clock: Clock | None = None, **fields: Any
 ) -> AsyncIterator[Running]:
     """A member that serves requests until the block ends."""
-    harness = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), clock)
+    harness = Running(config_of(directory, **fields), disk if disk is not None else RealDisk(), clock)
     harness.start()
     try:
         await harness.until(lambda: harness.ready, "the start")
@@ -354,10 +354,10 @@ class Feed:
 
 @asynccontextmanager
 async def still(
-    folder: Path | str, *, way: str = "decoded", disk: Disk | None = None, **fields: Any
+    directory: Path | str, *, way: str = "decoded", disk: Disk | None = None, **fields: Any
 ) -> AsyncIterator[Feed]:
     """A passive member; the test feeds it entries."""
-    harness = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), None, StillMember)
+    harness = Running(config_of(directory, **fields), disk if disk is not None else RealDisk(), None, StillMember)
     member = harness.member
     try:
         yield Feed(member, way)

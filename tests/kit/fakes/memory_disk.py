@@ -84,8 +84,8 @@ class MemoryDisk:
     """env.Disk over dicts. Directories are ordered journals: a power cut keeps a prefix of the unsynced changes."""
 
     def __init__(self) -> None:
-        self.names: dict[str, Inode | None] = {"/": None}  # None is a folder
-        self.journal: list[dict[str, Inode | None]] = [dict(self.names)]  # states since the last sync of a folder
+        self.names: dict[str, Inode | None] = {"/": None}  # None is a directory
+        self.journal: list[dict[str, Inode | None]] = [dict(self.names)]  # states since the last sync of a directory
         self.open_files: dict[int, Inode] = {}
         self.positions: dict[int, int] = {}
         self.next_fd = 100

@@ -136,7 +136,7 @@ class Network:
     def _bridge_address(self) -> str:
         return subprocess.check_output(["ip", "-brief", "link", "show", "bridge0"], text=True).split()[2]
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Undo all cuts, losses and delays."""
         for name in self.addresses:
             self.inside(name, "iptables", "-w", "-F", "INPUT")

@@ -59,9 +59,9 @@ class Host:
     def __init__(self, hosts: Hosts, name: str) -> None:
         self.name = name
         self.address = hosts.network.addresses[name]
-        self.folder = hosts.folder / name
-        self.folder.mkdir()
-        self.data_dir = self.folder / "data"
+        self.directory = hosts.directory / name
+        self.directory.mkdir()
+        self.data_dir = self.directory / "data"
         cert, key = hosts.authority.issue(name, (self.address, "127.0.0.1", "localhost"))
         self.pki = (f"--cacert={hosts.authority.file}", f"--cert={cert}", f"--key={key}")
         self._pki_v2 = ("--ca-file", hosts.authority.file, "--cert-file", cert, "--key-file", key)
@@ -98,7 +98,7 @@ class Host:
 
     def systemctl_start(self, *, wait: bool = True) -> Callable[[], None]:
         """Start the unit and wait for READY=1. Without `wait`, return a function that waits."""
-        path = self.folder / "notify"
+        path = self.directory / "notify"
         path.unlink(missing_ok=True)
         notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         notify.bind(str(path))
@@ -141,8 +141,8 @@ class Host:
         shutil.rmtree(self.data_dir)
 
     def _run(self, command: list[str], more: dict[str, str]) -> None:
-        with (self.folder / "log").open("ab") as log:
-            self.process = launch(command, log, {**clean_environment(), **more}, self.folder, self.name)
+        with (self.directory / "log").open("ab") as log:
+            self.process = launch(command, log, {**clean_environment(), **more}, self.directory, self.name)
 
     def _end(self, number: signal.Signals) -> None:
         process, self.process = self.process, None
@@ -151,7 +151,7 @@ class Host:
         assert process.wait(STOP_S) == -number, f"{self.name}: ended with {process.returncode}\n{self.logs()}"
 
     def logs(self, lines: int = 30) -> str:
-        return log_tail(self.name, self.folder / "log", lines)
+        return log_tail(self.name, self.directory / "log", lines)
 
     # Shell commands.
 
@@ -171,9 +171,9 @@ class Host:
         assert done.returncode == 0, f"{self.name}: {' '.join(words)}: {done}"
         return done.stdout
 
-    def backup(self, folder: str) -> None:
+    def backup(self, directory: str) -> None:
         """Run `ETCDCTL_API=2 etcdctl backup`, which needs no server."""
-        args = ("backup", "--data-dir", f"{self.data_dir}/", "-backup-dir", folder)
+        args = ("backup", "--data-dir", f"{self.data_dir}/", "-backup-dir", directory)
         done = self._inside([*self._hosts.tool.command, *args], {"ETCDCTL_API": "2"})
         assert done.returncode == 0, f"{self.name}: {' '.join(args)}: {done}"
 
@@ -219,7 +219,7 @@ class Host:
             timeout=60,
             stdin=subprocess.DEVNULL,
             env={**clean_environment(), "PYTHONPATH": str(ROOT), **more},
-            cwd=self.folder,
+            cwd=self.directory,
             check=False,
         )
 
@@ -241,12 +241,12 @@ class Host:
 class Hosts:
     """The three hosts, the etcdctl in use, and the CA."""
 
-    def __init__(self, folder: Path, ctl: str) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, ctl: str) -> None:
+        self.directory = directory
         self.server = list(balsad().command)
         self.tool = tool(ctl)
         self.network = Network(("m1", "m2", "m3"), subnet="10.0.0", first=31)
-        self.authority = Authority(folder)
+        self.authority = Authority(directory)
         self.all = [Host(self, name) for name in ("m1", "m2", "m3")]
 
     @contextlib.contextmanager

@@ -35,14 +35,14 @@ _WITHOUT_FLUSH = struct.pack("I", 2)
 _MKFS = ("mkfs.ext4", "-q", "-N", "20000", "-J", "size=16", "-E", "lazy_itable_init=1,lazy_journal_init=1")
 # ext4 neither commits its journal by itself, nor guesses from a rename that a file should be written.
 _BOOT = """set -e
-hostname $(basename {folder})
-cd {folder}
+hostname $(basename {directory})
+cd {directory}
 for disk in disk data state; do
     mkdir -p $disk
     mount -o loop,commit=600,noauto_da_alloc,noinit_itable images/$disk $disk
 done
 mkdir -p root disk/changed disk/work data/data data/etcd state/balsad state/srv images/journal
-mount -t overlay overlay -o lowerdir=/,upperdir={folder}/disk/changed,workdir={folder}/disk/work root
+mount -t overlay overlay -o lowerdir=/,upperdir={directory}/disk/changed,workdir={directory}/disk/work root
 cd root
 mount -t proc proc proc
 mount -t sysfs -o ro sysfs sys
@@ -95,16 +95,16 @@ def _make_disk(image: Path) -> None:
 class PowerHost(SystemdHost):
     BOOT = _BOOT
 
-    def __init__(self, folder: Path, name: str, address: str, mounts: Sequence[str]) -> None:
-        self._images = folder / name / "images"
+    def __init__(self, directory: Path, name: str, address: str, mounts: Sequence[str]) -> None:
+        self._images = directory / name / "images"
         self._images.mkdir(parents=True)
         command("mount", "-t", "tmpfs", "tmpfs", str(self._images))  # a sync then waits for no real disk
         for disk in _DISKS:
             _make_disk(self._images / disk)
-        if not (key := folder / "key").exists():
+        if not (key := directory / "key").exists():
             command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
         self._has_sshd = False
-        super().__init__(folder, name, address, mounts)
+        super().__init__(directory, name, address, mounts)
         public = key.with_suffix(".pub").read_text()
         files = {"id_ed25519": key.read_text(), "authorized_keys": public, "known_hosts": f"10.0.0.* {public}"}
         for file, text in files.items():
@@ -122,7 +122,7 @@ class PowerHost(SystemdHost):
 
     def flush(self) -> None:
         """Sync the host's own disks, as after a setup that is long ago."""
-        self.run_outside(f"cd {self._folder} && sync -f {' '.join(_DISKS)}")
+        self.run_outside(f"cd {self._directory} && sync -f {' '.join(_DISKS)}")
 
     def listing(self) -> dict[str, str]:
         """By path: the type, mode, owner, size and link target of each file, without a server's database and log."""
@@ -134,7 +134,7 @@ class PowerHost(SystemdHost):
     def _hold_disks(self, held: ExitStack) -> list[int]:
         """Keep the mounts beyond the host's last process, because unmounting would flush them."""
         process = f"/proc/{self._process.pid}"
-        paths = (f"{process}/ns/mnt", *(f"{process}/root{self._folder}/{disk}" for disk in _DISKS))
+        paths = (f"{process}/ns/mnt", *(f"{process}/root{self._directory}/{disk}" for disk in _DISKS))
         descriptors = [os.open(path, os.O_RDONLY) for path in paths]
         for descriptor in descriptors:
             held.callback(os.close, descriptor)

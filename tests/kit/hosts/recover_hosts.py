@@ -47,7 +47,7 @@ ANSWER_S = 60.0
 _SCRIPT = """process=$(cat {pid} 2> /dev/null || echo none)
 arguments=$(cat "/proc/$process/cmdline" 2> /dev/null | tr '\\0' ' ')
 # The ID of a member that has ended may belong to another test's process by now.
-case $arguments in '' | *{folder}/*) ;; *) process=none arguments= ;; esac
+case $arguments in '' | *{directory}/*) ;; *) process=none arguments= ;; esac
 if [ "$1" = stop ]; then
     kill "$process" 2> /dev/null || true
 elif [ -z "$arguments" ]; then
@@ -70,16 +70,16 @@ def programs_of(kind: str) -> list[Program]:
 class Host(Voter):
     """One member, its ports and its data."""
 
-    def __init__(self, folder: Path, name: str, program: Program, flags: Sequence[str]) -> None:
+    def __init__(self, directory: Path, name: str, program: Program, flags: Sequence[str]) -> None:
         self.client, self.peer = HeldPort(), HeldPort()
         super().__init__(name, f"http://127.0.0.1:{self.client.number}")
-        self.folder = folder
-        self.data_dir = folder / name
+        self.directory = directory
+        self.data_dir = directory / name
         self.program = program
         self.flags = flags
         self.peer_url = f"http://127.0.0.1:{self.peer.number}"
-        self.script = folder / f"{name}.control"
-        self.pid_path = folder / f"{name}.pid"
+        self.script = directory / f"{name}.control"
+        self.pid_path = directory / f"{name}.pid"
         self._spoiled = 0
 
     def write_script(self, initial: str) -> None:
@@ -92,8 +92,8 @@ class Host(Voter):
             "--log-level=warn",
             *self.flags,
         ]
-        texts = {"command": shlex.join(command), "log": self.folder / f"{self.name}.log", "pid": self.pid_path}
-        self.script.write_text(_SCRIPT.format(folder=self.folder, **texts))
+        texts = {"command": shlex.join(command), "log": self.directory / f"{self.name}.log", "pid": self.pid_path}
+        self.script.write_text(_SCRIPT.format(directory=self.directory, **texts))
 
     def start(self) -> None:
         subprocess.run(["sh", self.script, "start"], check=True, env=clean_environment())
@@ -101,7 +101,7 @@ class Host(Voter):
     @contextlib.contextmanager
     def delaying_start(self) -> Iterator[None]:
         """The start command waits for the end of the block, so a repair cannot finish within it."""
-        marker = self.folder / f"{self.name}.delayed"
+        marker = self.directory / f"{self.name}.delayed"
         marker.touch()
         wait = f'while [ "$1" = start ] && [ -e {marker} ]; do sleep 0.1; done\n'
         self.script.write_text(wait + self.script.read_text())
@@ -124,7 +124,7 @@ class Host(Voter):
         """The recorded process ID. Raises OSError if it is unused, or belongs to another program by now."""
         pid = int(self.pid_path.read_text())
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes()
-        if arguments and os.fsencode(f"{self.folder}/") not in arguments:
+        if arguments and os.fsencode(f"{self.directory}/") not in arguments:
             raise ProcessLookupError(pid)
         return pid
 
@@ -159,22 +159,22 @@ class Host(Voter):
             return False
 
     def log(self) -> str:
-        return log_tail(f"{self.name}, {self.program.name}", self.folder / f"{self.name}.log", 25)
+        return log_tail(f"{self.name}, {self.program.name}", self.directory / f"{self.name}.log", 25)
 
 
 class Hosts:
     """A cluster that balsadm knows as `prod`."""
 
-    def __init__(self, folder: Path, programs: Sequence[Program], flags: Sequence[str], ssh: str = "") -> None:
-        self.hosts = [Host(folder, f"m{number}", program, flags) for number, program in enumerate(programs, 1)]
+    def __init__(self, directory: Path, programs: Sequence[Program], flags: Sequence[str], ssh: str = "") -> None:
+        self.hosts = [Host(directory, f"m{number}", program, flags) for number, program in enumerate(programs, 1)]
         self.initial = ",".join(f"{host.name}={host.peer_url}" for host in self.hosts)
         for host in self.hosts:
             host.write_script(self.initial)
-        self.folder = folder
+        self.directory = directory
         self.http_tls: ssl.SSLContext | None = None
         self.loop = SmallLoop()
-        self.config = folder / "clusters.toml"
-        self.state = folder / "state"
+        self.config = directory / "clusters.toml"
+        self.state = directory / "state"
         self.write_config(dict.fromkeys((host.name for host in self.hosts), ssh))
 
     def write_config(self, ssh: dict[str, str]) -> None:
@@ -282,7 +282,7 @@ class Hosts:
             self.config.read_text().replace("[clusters.prod]\n", f'[clusters.prod]\nid = "{id:x}"\n')
         )
 
-    def begin_anew(self, *flags: str, hosts: Sequence[Host] = ()) -> None:
+    def recreate(self, *flags: str, hosts: Sequence[Host] = ()) -> None:
         """Delete the data of `hosts` (by default all) and bootstrap a new cluster with these flags."""
         for host in hosts or self.hosts:
             host.kill()
@@ -299,10 +299,10 @@ class Hosts:
 
 @contextlib.contextmanager
 def operated(
-    folder: Path, kind: str, monkeypatch: pytest.MonkeyPatch, *flags: str, size: int = 3, ssh: str = ""
+    directory: Path, kind: str, monkeypatch: pytest.MonkeyPatch, *flags: str, size: int = 3, ssh: str = ""
 ) -> Iterator[Hosts]:
     """Start the members, and point balsadm's environment at their cluster file. `ssh` is their SSH destination."""
-    cluster = Hosts(folder, programs_of(kind)[:size], flags, ssh)
+    cluster = Hosts(directory, programs_of(kind)[:size], flags, ssh)
     monkeypatch.setenv("BALSAD_CONFIG", str(cluster.config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(cluster.state))
     monkeypatch.setattr(stored_copies, "TEMPORARY_DIRECTORIES", ())  # this machine's may have any snapshot

@@ -4,7 +4,7 @@
 10.0.0.32 m2 --+-- 10.0.0.254                    kubelet.service runs /etc/kubernetes/manifests/etcd.yaml
 10.0.0.33 m3 --+
 
-Only inside `tests.kit.processes.sandbox`. What a host changes lies in a folder of its own, which `changes` lists.
+Only inside `tests.kit.processes.sandbox`. What a host changes lies in a directory of its own, which `changes` lists.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ done
 exec ip netns exec {name} unshare --pid --fork --kill-child --mount --uts --ipc --cgroup sh -c {boot}
 """
 _BOOT = """set -e
-mkdir -p {folder}/root {folder}/disk
-mount -t tmpfs tmpfs {folder}/disk
-mkdir {folder}/disk/changed {folder}/disk/work
-mount -t overlay overlay -o lowerdir=/,upperdir={folder}/disk/changed,workdir={folder}/disk/work {folder}/root
-cd {folder}/root
+mkdir -p {directory}/root {directory}/disk
+mount -t tmpfs tmpfs {directory}/disk
+mkdir {directory}/disk/changed {directory}/disk/work
+mount -t overlay overlay -o lowerdir=/,upperdir={directory}/disk/changed,workdir={directory}/disk/work {directory}/root
+cd {directory}/root
 mount -t proc proc proc
 mount -t sysfs sysfs sys
 mount --rbind /dev dev
@@ -71,8 +71,8 @@ _SSH = """#!/bin/sh
 [ "$1" != -G ] || exit 0
 while [ "$1" != -- ]; do shift; done
 host=${{2#*@}}
-[ -e {folder}/$host.pid ] || {{ echo "ssh: connect to host $host: No route to host" >&2; exit 255; }}
-exec nsenter -t "$(cat {folder}/$host.pid)" -a -r -w env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c "$3"
+[ -e {directory}/$host.pid ] || {{ echo "ssh: connect to host $host: No route to host" >&2; exit 255; }}
+exec nsenter -t "$(cat {directory}/$host.pid)" -a -r -w env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c "$3"
 """
 
 
@@ -81,11 +81,11 @@ class SystemdHost:
 
     GROUPS, BOOT, SSH = _GROUPS, _BOOT, _SSH
 
-    def __init__(self, folder: Path, name: str, address: str, mounts: Sequence[str]) -> None:
-        self.name, self.address, self._folder = name, address, folder / name
+    def __init__(self, directory: Path, name: str, address: str, mounts: Sequence[str]) -> None:
+        self.name, self.address, self._directory = name, address, directory / name
         mounts = sorted({*mounts, *_hidden_programs()})
         binds = "\n".join(f"mkdir -p .{path} && mount --bind {path} .{path}" for path in mounts)
-        script = self.BOOT.format(folder=self._folder, mounts=binds)
+        script = self.BOOT.format(directory=self._directory, mounts=binds)
         # Control groups outlive a killed sandbox, and the PID is 1 in every sandbox.
         self._group = f"balsad-{uuid.uuid4().hex}-{name}"
         self._start = self.GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
@@ -93,10 +93,10 @@ class SystemdHost:
         self.write("/etc/systemd/system/kubelet.service", KUBELET_STAND_IN)
 
     def boot(self) -> None:
-        with self._folder.with_suffix(".log").open("ab") as log:
+        with self._directory.with_suffix(".log").open("ab") as log:
             self._process = subprocess.Popen(["sh", "-c", self._start], stdout=log, stderr=log)
         first = self._first = self._first_process()
-        (self._folder.parent / f"{self.address}.pid").write_text(first)
+        (self._directory.parent / f"{self.address}.pid").write_text(first)
         self._into = ("nsenter", "-t", first, "-a", "-r", "-w", "env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
         self.wait("systemctl show-environment")
 
@@ -130,7 +130,7 @@ class SystemdHost:
     def save_logs(self) -> None:
         """Copy the logs of the host's services and containers to NAME.services.log."""
         script = "journalctl; tail -n +1 /var/log/pod /var/log/pods/*/*/*.log /var/lib/docker/containers/*/*.log"
-        with self._folder.with_suffix(".services.log").open("wb") as log:
+        with self._directory.with_suffix(".services.log").open("wb") as log:
             subprocess.run([*self._into, "sh", "-c", script], stdout=log, stderr=subprocess.DEVNULL)
 
     def wait(self, command: str) -> None:
@@ -150,12 +150,12 @@ class SystemdHost:
         """Assign a second address. `address` names it from now on."""
         self.run("echo 1 > /proc/sys/net/ipv4/conf/all/promote_secondaries")
         self.run(f"ip address add {address}/24 dev near-{self.name}")
-        (self._folder.parent / f"{address}.pid").write_text(self._first)
+        (self._directory.parent / f"{address}.pid").write_text(self._first)
         self.address = address
 
     def drop_address(self, address: str) -> None:
         self.run(f"ip address del {address}/24 dev near-{self.name}")
-        (self._folder.parent / f"{address}.pid").unlink()
+        (self._directory.parent / f"{address}.pid").unlink()
 
     def processes(self) -> set[tuple[str, str]]:
         """PID and command line of each long-running process."""
@@ -167,7 +167,7 @@ class SystemdHost:
         """Size and modification time of every file that differs from this machine's."""
         root = "/disk/changed"
         find = "find . -ignore_readdir_race"  # a running member renames and removes temporary files
-        listed = self.run_outside(f"cd {self._folder}{root} && {find} -type f -printf '%p\\t%s\\t%T@\\n'")
+        listed = self.run_outside(f"cd {self._directory}{root} && {find} -type f -printf '%p\\t%s\\t%T@\\n'")
         rows = (line.split("\t") for line in listed.splitlines() if not line.startswith(_PODMAN_STATE))
         return {path[1:]: (int(size), int(float(at) * 1000)) for path, size, at in rows}
 
@@ -182,7 +182,7 @@ class SystemdHost:
     def power_off(self) -> None:
         self._process.kill()
         self._process.wait()
-        (self._folder.parent / f"{self.address}.pid").unlink(missing_ok=True)
+        (self._directory.parent / f"{self.address}.pid").unlink(missing_ok=True)
         for group in self.control_groups():
             # A cgroup can be removed only after its last process has exited.
             remove = ["find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+"]
@@ -204,21 +204,21 @@ def _hidden_programs() -> set[str]:
 
 @contextlib.contextmanager
 def systemd_hosts(
-    folder: Path, mounts: Sequence[str] = (), count: int = 3, kind: type[SystemdHost] = SystemdHost
+    directory: Path, mounts: Sequence[str] = (), count: int = 3, kind: type[SystemdHost] = SystemdHost
 ) -> Iterator[list[SystemdHost]]:
     """Start hosts, and put an `ssh` that reaches them first on the PATH. They share the `mounts`.
 
-    A failure in the block saves their logs in `folder`.
+    A failure in the block saves their logs in `directory`.
     """
     network = Network([f"m{number}" for number in range(1, count + 1)], subnet="10.0.0", first=31)
-    (folder / "bin").mkdir()
-    (folder / "bin" / "ssh").write_text(kind.SSH.format(folder=folder))
-    (folder / "bin" / "ssh").chmod(0o755)
-    os.environ["PATH"] = f"{folder}/bin:{os.environ['PATH']}"
+    (directory / "bin").mkdir()
+    (directory / "bin" / "ssh").write_text(kind.SSH.format(directory=directory))
+    (directory / "bin" / "ssh").chmod(0o755)
+    os.environ["PATH"] = f"{directory}/bin:{os.environ['PATH']}"
     hosts: list[SystemdHost] = []
     try:
         for name, address in network.addresses.items():
-            hosts.append(kind(folder, name, address, mounts))
+            hosts.append(kind(directory, name, address, mounts))
         yield hosts
     except BaseException:
         for host in hosts:

@@ -57,9 +57,9 @@ class TlsCluster:
     """Members etcd01, etcd02 and etcd03 on 10.0.0.31 to 10.0.0.33, known to balsadm as the cluster `prod`."""
 
     def __init__(
-        self, hosts: list[SystemdHost], folder: Path, layout: str, server: str, key_type: str = "ecdsa"
+        self, hosts: list[SystemdHost], directory: Path, layout: str, server: str, key_type: str = "ecdsa"
     ) -> None:
-        self.hosts, self.folder, self.layout, self.server = hosts, folder, layout, server
+        self.hosts, self.directory, self.layout, self.server = hosts, directory, layout, server
         self.pki = Pki(key_type=key_type)
         self.spares: list[SystemdHost] = []
         self.names: dict[str, str] = {}
@@ -70,10 +70,10 @@ class TlsCluster:
             "kubeadm": "/etc/kubernetes/pki/etcd/ca.crt",
             "kubespray": "/etc/ssl/etcd/ssl/ca.pem",
         }[layout]
-        self.local = {name: folder / f"{name}.pem" for name in ("cacert", "cert", "key")}
+        self.local = {name: directory / f"{name}.pem" for name in ("cacert", "cert", "key")}
         self._keys: dict[str, object] = {}
         self._loads = 0
-        os.environ |= {"BALSAD_CONFIG": str(folder / "clusters.toml"), "BALSAD_STATE_DIR": str(folder / "state")}
+        os.environ |= {"BALSAD_CONFIG": str(directory / "clusters.toml"), "BALSAD_STATE_DIR": str(directory / "state")}
 
     @property
     def urls(self) -> list[str]:
@@ -163,7 +163,7 @@ class TlsCluster:
             service = "kubelet" if self.layout == "kubeadm" else "etcd"
             host.run(f"mkdir -p {DATA_DIR}; systemctl daemon-reload; systemctl start --no-block {service}")
         files = "".join(f'{name} = "{path}"\n' for name, path in self.local.items())
-        (self.folder / "clusters.toml").write_text(f"[clusters.prod]\nendpoints = {json.dumps(self.urls)}\n{files}")
+        (self.directory / "clusters.toml").write_text(f"[clusters.prod]\nendpoints = {json.dumps(self.urls)}\n{files}")
         self.wait_until_serving()
 
     def restart_all(self) -> None:
@@ -276,7 +276,7 @@ class TlsCluster:
 
 
 def play(
-    module: str, scenarios: str, folder: Path, *, layout: str = "guide", server: str = "3.5", key_type: str = "ecdsa"
+    module: str, scenarios: str, directory: Path, *, layout: str = "guide", server: str = "3.5", key_type: str = "ecdsa"
 ) -> None:
     """Run scenarios, joined by "+", one after the other on one new cluster. Skips where that is impossible.
 
@@ -285,7 +285,7 @@ def play(
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     server_command(server)
-    sandbox.run(f"{scenarios},{layout},{server},{key_type}", folder, 1500.0, body=module)
+    sandbox.run(f"{scenarios},{layout},{server},{key_type}", directory, 1500.0, body=module)
 
 
 def run_scenarios(

@@ -28,15 +28,15 @@ def release_dir(series: str) -> str:
     return str(Path(server_command(series)[0]).parent)
 
 
-def scripted_release(folder: Path, name: str, server: str, before_start: str = "") -> str:
+def scripted_release(directory: Path, name: str, server: str, before_start: str = "") -> str:
     """A .tar.gz whose `etcd` runs a server, after `before_start` unless it is asked for its version."""
     script = f'#!/bin/sh\nif [ "$1" != --version ]; then {before_start or ":"}; fi\n'
     script += f'exec {" ".join(server_command(server))} "$@"\n'
     info = tarfile.TarInfo(f"{name}/etcd")
     info.size, info.mode = len(script), 0o755
-    with tarfile.open(folder / f"{name}.tar.gz", "w:gz") as archive:
+    with tarfile.open(directory / f"{name}.tar.gz", "w:gz") as archive:
         archive.addfile(info, io.BytesIO(script.encode()))
-    return str(folder / f"{name}.tar.gz")
+    return str(directory / f"{name}.tar.gz")
 
 
 def enable_users(cluster: TlsCluster) -> None:
@@ -50,13 +50,13 @@ def enable_users(cluster: TlsCluster) -> None:
         await client.auth.role_grant_permission("app", Permission.READWRITE, "load/", prefix=True)
         await client.auth.enable()
 
-    if (cluster.folder / "password").exists():
+    if (cluster.directory / "password").exists():
         return  # an earlier scenario on this cluster has done it
     cluster.request(create)
-    (cluster.folder / "password").write_text(PASSWORD)
-    (cluster.folder / "password").chmod(0o600)
-    with (cluster.folder / "clusters.toml").open("a") as file:
-        file.write(f'user = "root"\npassword-file = "{cluster.folder}/password"\n')
+    (cluster.directory / "password").write_text(PASSWORD)
+    (cluster.directory / "password").chmod(0o600)
+    with (cluster.directory / "clusters.toml").open("a") as file:
+        file.write(f'user = "root"\npassword-file = "{cluster.directory}/password"\n')
 
 
 def tls_context(cluster: TlsCluster) -> ssl.SSLContext:

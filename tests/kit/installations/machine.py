@@ -21,12 +21,12 @@ done
 exec ip netns exec {name} unshare --pid --fork --kill-child --mount --uts --ipc --cgroup sh -c {boot}
 """
 _BOOT = """set -e
-hostname $(basename {folder})
-mkdir -p {folder}/root {folder}/disk {folder}/kubelet {folder}/containerd {folder}/docker
-mount -t tmpfs -o size=4g tmpfs {folder}/disk
-mkdir {folder}/disk/changed {folder}/disk/work
-mount -t overlay overlay -o lowerdir=/,upperdir={folder}/disk/changed,workdir={folder}/disk/work {folder}/root
-cd {folder}/root
+hostname $(basename {directory})
+mkdir -p {directory}/root {directory}/disk {directory}/kubelet {directory}/containerd {directory}/docker
+mount -t tmpfs -o size=4g tmpfs {directory}/disk
+mkdir {directory}/disk/changed {directory}/disk/work
+mount -t overlay overlay -o lowerdir=/,upperdir={directory}/disk/changed,workdir={directory}/disk/work {directory}/root
+cd {directory}/root
 mount -t proc proc proc
 mount -t sysfs -o ro sysfs sys
 for place in dev run sys/fs/cgroup; do mount -t tmpfs -o mode=755 tmpfs $place; done
@@ -73,8 +73,8 @@ case " $* " in *" -- "*) until [ "$1" = -- ]; do shift; done; shift ;; esac
 host=${{1#*@}} user=root
 [ "$host" = "$1" ] || user=${{1%@*}}
 shift
-[ -e {folder}/$host.pid ] || {{ echo "ssh: connect to host $host: No route to host" >&2; exit 255; }}
-init=$(cat {folder}/$host.pid)
+[ -e {directory}/$host.pid ] || {{ echo "ssh: connect to host $host: No route to host" >&2; exit 255; }}
+init=$(cat {directory}/$host.pid)
 if [ $user = root ] && [ -e /proc/$init/root/etc/no-root-login ]; then
     echo "root@$host: Permission denied (publickey)." >&2; exit 255
 fi
@@ -117,9 +117,9 @@ class Machine(SystemdHost):
 
     def disconnect(self):
         """The host stops responding on every port and over ssh."""
-        (self._folder.parent / f"{self.address}.pid").unlink()
+        (self._directory.parent / f"{self.address}.pid").unlink()
         command("ip", "link", "set", f"far-{self.name}", "down")
 
     def reconnect(self):
         command("ip", "link", "set", f"far-{self.name}", "up")
-        (self._folder.parent / f"{self.address}.pid").write_text(self._first)
+        (self._directory.parent / f"{self.address}.pid").write_text(self._first)

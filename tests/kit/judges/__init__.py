@@ -3,7 +3,7 @@
     python -m tests.kit.judges                 builds what is missing (minutes), into a cache that outlives the checkout
     python -m tests.kit.judges kubernetes      the same for Kubernetes' storage tests: tests/kit/judges/kubernetes
 
-Each folder `etcd-X.Y` pins one release. Tests ask `judge("3.6", "etcd")` for a program and are skipped where it was
+Each directory `etcd-X.Y` pins one release. Tests ask `judge("3.6", "etcd")` for a program and are skipped where it was
 not built; they never build by themselves.
 """
 

@@ -55,7 +55,7 @@ def launch(
     command: Sequence[str],
     log: IO[bytes],
     environ: dict[str, str],
-    folder: str | Path = ".",
+    directory: str | Path = ".",
     network: str = "",
     *,
     out: IO[bytes] | None = None,
@@ -70,11 +70,17 @@ def launch(
     if not is_module or FULL_SOAK or not hasattr(os, "pidfd_open"):
         command = [*(("ip", "netns", "exec", network) if network else ()), *command]
         return subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env=environ, cwd=folder, start_new_session=True
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=log,
+            env=environ,
+            cwd=directory,
+            start_new_session=True,
         )
     outcome, status_fd = os.pipe()
     try:
-        place = {"folder": os.path.abspath(folder), "network": network}
+        place = {"directory": os.path.abspath(directory), "network": network}
         request = json.dumps({"command": command, "environ": environ, **place}).encode()
         with _ONE_AT_A_TIME:
             socket.send_fds(_template(), [request], [out.fileno(), log.fileno(), status_fd])
@@ -221,7 +227,7 @@ def _run() -> None:
     command = request["command"]
     if request["network"]:
         _enter(request["network"])
-    os.chdir(request["folder"])
+    os.chdir(request["directory"])
     os.environ.clear()
     os.environ.update(request["environ"])
     signal.signal(signal.SIGINT, signal.SIG_DFL)

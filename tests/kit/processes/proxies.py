@@ -27,18 +27,18 @@ def at_once(run: Callable[[str], T]) -> dict[str, T]:
 class Proxy:
     """A running proxy; `flags` follow the usual ones."""
 
-    def __init__(self, program: Program, folder: Path, endpoints: str, flags: tuple[str, ...]) -> None:
+    def __init__(self, program: Program, directory: Path, endpoints: str, flags: tuple[str, ...]) -> None:
         self.program = program
         self.port = HeldPort()
         self.address = f"127.0.0.1:{self.port.number}"
         self.url = f"http://{self.address}"
-        self.log_path = folder / f"proxy.{self.port.number}.log"
+        self.log_path = directory / f"proxy.{self.port.number}.log"
         with self.log_path.open("ab") as log:
             command = [
                 *(*program.command, "grpc-proxy", "start", f"--listen-addr={self.address}"),
                 *(f"--endpoints={endpoints}", f"--advertise-client-url={self.address}", *flags),
             ]
-            self.process = launch(command, log, clean_environment(), folder)
+            self.process = launch(command, log, clean_environment(), directory)
 
     def logs(self) -> str:
         text = self.log_path.read_text("utf-8", "replace")
@@ -67,8 +67,10 @@ class Proxy:
 
 
 @contextlib.contextmanager
-def start_proxy(program: Program, folder: Path, endpoints: str, *flags: str, healthy: bool = True) -> Iterator[Proxy]:
-    proxy = Proxy(program, folder, endpoints, flags)
+def start_proxy(
+    program: Program, directory: Path, endpoints: str, *flags: str, healthy: bool = True
+) -> Iterator[Proxy]:
+    proxy = Proxy(program, directory, endpoints, flags)
     try:
         if healthy:
             proxy.wait_healthy()

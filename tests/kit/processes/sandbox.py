@@ -1,7 +1,7 @@
 """A sandbox for a test: network, mount and PID namespaces that disappear with the test.
 
-`run(name, folder)` starts `python -m tests.robustness.nemesis.scenario_runner name folder` (or another module) as PID 1
-of the new namespaces. There it can cut links, fill disks and kill processes without any effect outside.
+`run(name, directory)` starts `python -m tests.robustness.nemesis.scenario_runner name directory` (or another module)
+as PID 1 of the new namespaces. There it can cut links, fill disks and kill processes without any effect outside.
 """
 
 from __future__ import annotations
@@ -55,18 +55,18 @@ def why_not() -> str:
     return ""
 
 
-def run(name: str, folder: Path, seconds: float, body: str = "tests.robustness.nemesis.scenario_runner") -> None:
+def run(name: str, directory: Path, seconds: float, body: str = "tests.robustness.nemesis.scenario_runner") -> None:
     """Run the scenarios `name` (comma-separated) of the module `body`. Its exit status fails or skips the test."""
     reason = why_not()
     if reason:
         pytest.skip(reason)
-    run_scenario(INTO, body, name, folder, seconds)
+    run_scenario(INTO, body, name, directory, seconds)
 
 
-def run_scenario(into: Sequence[str | Path], module: str, name: str, folder: Path, seconds: float | None) -> None:
-    """Run a module through the command `into`. Its output goes to a file beside `folder` while it runs."""
-    path = folder.with_name(f"{folder.name}.log")
-    command = [*into, sys.executable, "-u", "-m", module, name, str(folder)]
+def run_scenario(into: Sequence[str | Path], module: str, name: str, directory: Path, seconds: float | None) -> None:
+    """Run a module through the command `into`. Its output goes to a file beside `directory` while it runs."""
+    path = directory.with_name(f"{directory.name}.log")
+    command = [*into, sys.executable, "-u", "-m", module, name, str(directory)]
     with path.open("wb") as log:
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
         try:
@@ -79,4 +79,4 @@ def run_scenario(into: Sequence[str | Path], module: str, name: str, folder: Pat
     print(output)
     if status != 0:
         reason = f"{name} did not end within {seconds} s" if status is None else cause(output)
-        pytest.fail(f"{reason}\nOutput of {name}: {path}\nMembers' logs: below {folder}", pytrace=False)
+        pytest.fail(f"{reason}\nOutput of {name}: {path}\nMembers' logs: below {directory}", pytrace=False)

@@ -33,11 +33,11 @@ class Printed:
 class Tool:
     """One implementation of etcdctl and etcdutl, and the address of its server."""
 
-    def __init__(self, name: str, folder: Path, commands: dict[str, list[str]], endpoint: str = "") -> None:
+    def __init__(self, name: str, directory: Path, commands: dict[str, list[str]], endpoint: str = "") -> None:
         self.name = name
-        self.folder = folder / name
+        self.directory = directory / name
         self.endpoint = endpoint
-        bin_dir = self.folder / "bin"
+        bin_dir = self.directory / "bin"
         bin_dir.mkdir(parents=True)
         for tool, command in commands.items():
             path = bin_dir / tool
@@ -56,7 +56,7 @@ class Tool:
         """Start a shell for the line, in its own process group."""
         return subprocess.Popen(
             ["bash", "-c", line],
-            cwd=self.folder,
+            cwd=self.directory,
             env=self.env,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

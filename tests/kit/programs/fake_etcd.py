@@ -10,9 +10,9 @@ from pathlib import Path
 
 
 @contextmanager
-def running(folder: Path, name: str, url: str, data: Path | None = None, *more: str) -> Iterator[Path]:
+def running(directory: Path, name: str, url: str, data: Path | None = None, *more: str) -> Iterator[Path]:
     """Yield the process's data dir."""
-    program, data = folder / "etcd", data or folder / name
+    program, data = directory / "etcd", data or directory / name
     program.write_text("import time\nprint(flush=True)\ntime.sleep(600)\n")
     (data / "member").mkdir(parents=True, exist_ok=True)
     flags = [f"--name={name}", f"--data-dir={data}", f"--initial-advertise-peer-urls={url}", *more]

@@ -33,19 +33,19 @@ RELEASES = (*soak_except("3.5", LINES, release=False), "balsad")  # 3.5 is upgra
 
 
 class Followers:
-    """Two hosts that follow one cluster into one folder."""
+    """Two hosts that follow one cluster into one directory."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.target = folder / "target"
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.target = directory / "target"
         self.target.mkdir()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self, name: str) -> None:
         command = [sys.executable, "-P", "-c", "from balsad.balsadm.cli import main; main()"]
         command += ["-C", "prod", "backup", "follow", "--target", str(self.target)]
-        settings = {"BALSAD_CONFIG": os.environ["BALSAD_CONFIG"], "BALSAD_STATE_DIR": str(self.folder / name)}
-        with open(self.folder / f"{name}.log", "ab") as out:
+        settings = {"BALSAD_CONFIG": os.environ["BALSAD_CONFIG"], "BALSAD_STATE_DIR": str(self.directory / name)}
+        with open(self.directory / f"{name}.log", "ab") as out:
             self.processes[name] = subprocess.Popen(
                 command, stdout=out, stderr=out, env={**clean_environment(), **settings, "BALSAD_LANG": "en"}
             )
@@ -54,7 +54,7 @@ class Followers:
         self.processes[name].send_signal(number)
 
     def log(self) -> str:
-        return "\n".join((self.folder / f"{name}.log").read_text() for name in self.processes)
+        return "\n".join((self.directory / f"{name}.log").read_text() for name in self.processes)
 
     def stop(self) -> None:
         for process in self.processes.values():
@@ -150,7 +150,7 @@ def test_every_gap_is_reported(release: str, followers: Followers) -> None:
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print(f"SEED={seed}")
     rng = random.Random(seed)
-    directory = followers.folder
+    directory = followers.directory
     program = balsad() if release == "balsad" else Program(f"etcd {release}", (judge(release),))
     with cluster(directory, dict.fromkeys(("m1", "m2", "m3"), program)) as running:
         endpoints = [seat.client_url for seat in running.seats]
@@ -217,7 +217,7 @@ def check_moments(followers: Followers, writes: list[Write], gaps: list[range], 
         wanted = chance.randrange(first, writes[-1].revision + 1)
         if any(wanted in gap for gap in gaps):
             continue
-        place = followers.folder / f"at-{wanted}"
+        place = followers.directory / f"at-{wanted}"
         done = balsadm("-w", "json", "restore", "--at", wanted, "--target", followers.target, "--to-dir", place)
         if done.code and (refusal := done.json["findings"][0])["id"] in ("users-uncertain", "users-not-stored"):
             # Users can change again before a full backup succeeds. The list must not offer such a revision.

@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.real]
 
 SEEDS = range(sized(6, full=300))
 CLIENTS = 4
-FOLDER = "/node"
+DIRECTORY = "/node"
 Row = tuple[bytes, bytes, int, int, int, int]
 CONFIG: dict[str, Any] = {
     "snapshot_count": 25,
@@ -160,7 +160,7 @@ async def live(disk: CutDisk, clients: list[Client], rnd: random.Random, budgets
     thread = LateThread()
     loop.set_default_executor(thread)
     try:
-        harness = Running(config_of(FOLDER, **CONFIG, **budgets), disk, None)
+        harness = Running(config_of(DIRECTORY, **CONFIG, **budgets), disk, None)
     except PowerCut:
         return False
     harness.flush = lambda: [client.flush() for client in clients] and None
@@ -199,7 +199,7 @@ def copy_of(disk: CutDisk) -> CutDisk:
 
 
 async def found_by_balsad(disk: CutDisk) -> list[Row]:
-    harness = Running(config_of(FOLDER, **CONFIG), disk, None)
+    harness = Running(config_of(DIRECTORY, **CONFIG), disk, None)
     harness.start()
     try:
         await harness.until(lambda: harness.ready, "the start")
@@ -208,15 +208,15 @@ async def found_by_balsad(disk: CutDisk) -> list[Row]:
         await harness.member.stop()
 
 
-def found_by_etcd(disk: CutDisk, folder: Path) -> list[Row]:
+def found_by_etcd(disk: CutDisk, directory: Path) -> list[Row]:
     for name, inode in disk.names.items():
-        path = folder / name.lstrip("/")
+        path = directory / name.lstrip("/")
         if inode is None:
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
         else:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             path.write_bytes(inode.content)
-    with start(real(), folder / FOLDER.lstrip("/") / "data") as member, connect(member.address) as etcd:
+    with start(real(), directory / DIRECTORY.lstrip("/") / "data") as member, connect(member.address) as etcd:
         return [row_of(kv) for kv in etcd.range(b"\0", range_end=b"\0").kvs]
 
 
@@ -229,7 +229,7 @@ def test_the_real_etcd_starts_on_what_a_power_cut_leaves(seed: int, tmp_path: Pa
     rnd = random.Random(seed)
     clients = [Client(number, rnd) for number in range(CLIENTS)]
     disk = CutDisk()
-    disk.makedirs(FOLDER)
+    disk.makedirs(DIRECTORY)
     disk.sync_dir("/")
     served = False
     for round_number in range(rnd.choice((1, 2, 4))):

@@ -24,8 +24,8 @@ from tests.kit.fakes.memory_disk import Inode
 from tests.robustness.fuzz.engine import Target
 from tests.robustness.fuzz.member_targets import Caller, House, is_answered
 
-_FOLDER: Final = "/node"
-_DB: Final = f"{_FOLDER}/data/member/snap/db"
+_DIRECTORY: Final = "/node"
+_DB: Final = f"{_DIRECTORY}/data/member/snap/db"
 _BUCKETS: Final = (
     *(schema.KEY, schema.META, schema.LEASE, schema.ALARM, schema.CLUSTER, schema.MEMBERS, schema.MEMBERS_REMOVED),
     *(schema.AUTH, schema.AUTH_USERS, schema.AUTH_ROLES),
@@ -33,7 +33,7 @@ _BUCKETS: Final = (
 
 
 class SmallDisk(MappingDisk):
-    """Has no room for a whole segment of the log ahead, and makes folders with those above them."""
+    """Has no room for a whole segment of the log ahead, and makes directories with those above them."""
 
     def makedirs(self, path: str, mode: int = 0o700) -> None:
         for parent in reversed(PurePosixPath(path).parents):
@@ -48,7 +48,7 @@ class SmallDisk(MappingDisk):
 def _names() -> dict[str, bytes | None]:
     """The files of a member in whose db there is something of everything."""
     disk = MappingDisk()
-    disk.makedirs(_FOLDER)
+    disk.makedirs(_DIRECTORY)
     house = House(disk)
     try:
         assert house.turn_until(lambda: house.harness.ready)
@@ -148,7 +148,7 @@ def _restore(disk: MappingDisk) -> str:
     return "restored, " + _start(disk, "/other")
 
 
-def _start(disk: MappingDisk, directory: str = _FOLDER) -> str:
+def _start(disk: MappingDisk, directory: str = _DIRECTORY) -> str:
     """Start a member on these files. It must either fail with a startup or storage error, or serve."""
     try:
         house = House(disk, directory)

@@ -33,7 +33,7 @@ from tests.kit.fakes.wire import DATA, END_STREAM, Answer, RawClient, RawHttp1, 
 from tests.robustness.fuzz.codec_targets import filled
 from tests.robustness.fuzz.engine import Target
 
-_FOLDER: Final = "/node"
+_DIRECTORY: Final = "/node"
 _CONFIG: Final[dict[str, Any]] = {"bcrypt_cost": 4, "enable_v2": True}
 _ANSWER_S: Final = 60.0
 _OPEN: Final = 0x80
@@ -50,10 +50,10 @@ _BUCKETS: Final = (schema.LEASE, schema.ALARM, schema.AUTH, schema.AUTH_USERS, s
 class House:
     """A member and its API, without sockets, on a loop that turns when it is told to."""
 
-    def __init__(self, disk: MappingDisk, folder: str = _FOLDER) -> None:
+    def __init__(self, disk: MappingDisk, directory: str = _DIRECTORY) -> None:
         """Raises: StartError, StorageError."""
         self.disk = disk
-        self.folder = folder
+        self.directory = directory
         self.loop = asyncio.new_event_loop()
         self.complaints: list[str] = []
         self.loop.set_exception_handler(self._complain)
@@ -67,7 +67,7 @@ class House:
         self.complaints.append(repr(context.get("exception") or context["message"]))
 
     async def _found(self) -> None:
-        self.harness = Running(config_of(self.folder, **_CONFIG), self.disk, None)
+        self.harness = Running(config_of(self.directory, **_CONFIG), self.disk, None)
         self.member = self.harness.member
         self.server = RpcServer(scheduler=self.loop)
         mount(self.member, self.server, self.server, RpcServer(scheduler=self.loop), None, lambda: (0, 0))
@@ -172,7 +172,7 @@ def _house(disk: MappingDisk) -> Iterator[House]:
 def _run_member(play: Callable[[House], list[str]]) -> str:
     """Run `play` on a member, then check that it serves other clients and keeps its state across a restart."""
     disk = MappingDisk()
-    disk.makedirs(_FOLDER)
+    disk.makedirs(_DIRECTORY)
     disk.sync_dir("/")
     with _house(disk) as house:
         outcomes = play(house)

@@ -103,14 +103,14 @@ def leader_isolated(members: Members) -> None:
     leader = members.leader()
     members.network.isolate(leader)
     _outlast(members, leader)
-    members.network.mend()
+    members.network.heal()
 
 
 def follower_isolated(members: Members) -> None:
     follower = members.followers()[0]
     members.network.isolate(follower)
     _outlast(members, follower)
-    members.network.mend()
+    members.network.heal()
 
 
 def leader_rejected(members: Members) -> None:
@@ -119,7 +119,7 @@ def leader_rejected(members: Members) -> None:
         leader = members.leader()
         members.network.reject(leader)
         _outlast(members, leader)
-        members.network.mend()
+        members.network.heal()
         members.wait_serving()
 
 
@@ -129,7 +129,7 @@ def leader_deaf(members: Members) -> None:
     for other in _others(members, leader):
         members.network.cut(other, leader)
     _outlast(members, leader)
-    members.network.mend()
+    members.network.heal()
 
 
 def leader_mute(members: Members) -> None:
@@ -137,7 +137,7 @@ def leader_mute(members: Members) -> None:
     for other in _others(members, leader):
         members.network.cut(leader, other)
     _outlast(members, leader)
-    members.network.mend()
+    members.network.heal()
 
 
 def follower_deaf(members: Members) -> None:
@@ -146,7 +146,7 @@ def follower_deaf(members: Members) -> None:
     for other in _others(members, follower):
         members.network.cut(other, follower)
     _outlast(members, follower)
-    members.network.mend()
+    members.network.heal()
 
 
 def one_link_cut(members: Members) -> None:
@@ -158,7 +158,7 @@ def one_link_cut(members: Members) -> None:
     third = _others(members, leader, follower)[0]
     members.wait_serving(third)
     members.run_load(LASTS_S)
-    members.network.mend()
+    members.network.heal()
 
 
 def all_apart(members: Members) -> None:
@@ -166,7 +166,7 @@ def all_apart(members: Members) -> None:
     for first, second in (("m1", "m2"), ("m2", "m3"), ("m1", "m3")):
         members.network.cut_link(first, second)
     time.sleep(LASTS_S)
-    members.network.mend()
+    members.network.heal()
 
 
 def next_leader_killed(members: Members) -> None:
@@ -177,7 +177,7 @@ def next_leader_killed(members: Members) -> None:
     members.run_load(0.5)
     new = members.leader(old)
     members.kill(new)
-    members.network.mend()
+    members.network.heal()
     members.wait_serving(*_others(members, new))
     members.start(new)
 
@@ -190,7 +190,7 @@ def restless(members: Members) -> None:
         if chance.random() < 0.3:
             members.network.cut(*chance.sample(members.names, 2))
         time.sleep(chance.uniform(0.2, 1.0))
-        members.network.mend()
+        members.network.heal()
         time.sleep(chance.uniform(0.0, 0.3))
 
 
@@ -198,7 +198,7 @@ def lossy(members: Members) -> None:
     for name in members.names:
         members.network.lose(name, 0.10)
     time.sleep(LASTS_S)
-    members.network.mend()
+    members.network.heal()
 
 
 def slow(members: Members) -> None:
@@ -206,14 +206,14 @@ def slow(members: Members) -> None:
     members.network.slow(0.060)
     members.wait_serving()
     members.run_load(LASTS_S)
-    members.network.mend()
+    members.network.heal()
 
 
 def too_slow(members: Members) -> None:
     """Words take longer than an election: leaders come and go, old words arrive late."""
     members.network.slow(0.5)
     time.sleep(2 * LASTS_S)
-    members.network.mend()
+    members.network.heal()
 
 
 # Of disks and members.
@@ -236,7 +236,7 @@ def fill(ballast: Path) -> None:
 
 def disk_full(members: Members) -> None:
     """m3's disk fills up: it ends, or waits; with room again it comes back with all it had promised."""
-    disk = members.folder / "disk"
+    disk = members.directory / "disk"
     name = "m3"
     ballast = disk / "ballast"
     fill(ballast)
@@ -366,16 +366,16 @@ ANYTIME = [name for name in FAULTS if name not in (*SLOWED, "disk_full")]
 FLAGS = ("--snapshot-count=300", "--experimental-snapshot-catchup-entries=100")
 
 
-def play(names: list[str], folder: Path) -> None:
+def play(names: list[str], directory: Path) -> None:
     """Start a cluster, cause faults under load, and check the history. Raises: AssertionError, NotHereError."""
     try:
         network = Network(THREE, slow_s=0.0 if set(names) & set(SLOWED) else None)
     except NoTapsError as error:
         raise NotHereError(str(error)) from None
     fills = "disk_full" in names
-    members = Members(folder, network, THREE, flags=FLAGS, value_bytes=6000 if fills else 0)
+    members = Members(directory, network, THREE, flags=FLAGS, value_bytes=6000 if fills else 0)
     if fills:
-        disk = folder / "disk"
+        disk = directory / "disk"
         disk.mkdir()
         command("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(disk))
         members.data_dirs["m3"] = disk / "m3"
@@ -397,13 +397,13 @@ def _meet(members: Members, name: str) -> None:
     members.note("all serve")
 
 
-def play_at_random(folder: Path) -> None:
+def play_at_random(directory: Path) -> None:
     """One fault after the other for NEMESIS_SECONDS, in an order that NEMESIS_SEED decides."""
     seed = int(os.environ.get("NEMESIS_SEED", "0")) or random.SystemRandom().randrange(1 << 30)
     print(f"NEMESIS_SEED={seed}")
     chance = random.Random(seed)
     network = Network(THREE)
-    members = Members(folder, network, THREE, flags=FLAGS)
+    members = Members(directory, network, THREE, flags=FLAGS)
     deadline = time.monotonic() + float(os.environ.get("NEMESIS_SECONDS", "600"))
     with members.living():
         members.start_all()

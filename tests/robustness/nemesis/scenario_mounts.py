@@ -42,40 +42,40 @@ class Place:
     path: Path
     flags: tuple[str, ...]
     spoil: Callable[[], None]
-    mend: Callable[[], None]
+    fix: Callable[[], None]
     value: bytes
     says: tuple[str, ...]
     data: Path
 
 
 @contextlib.contextmanager
-def full_log(folder: Path) -> Iterator[Place]:
-    wal = folder / "log"
+def full_log(directory: Path) -> Iterator[Place]:
+    wal = directory / "log"
     wal.mkdir()
     command("mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", str(wal))
     yield Place(
         path=wal,
         flags=(f"--wal-dir={wal / 'wal'}",),
         spoil=lambda: None,  # it is too small from the start; that shows when the first segment is full
-        mend=lambda: command("mount", "-o", "remount,size=400m", str(wal)),
+        fix=lambda: command("mount", "-o", "remount,size=400m", str(wal)),
         value=VALUE * 160,
         says=(str(wal), "no space left on device"),
-        data=folder / "data",
+        data=directory / "data",
     )
     command("umount", "-l", str(wal))
 
 
 @contextlib.contextmanager
-def full_db(folder: Path) -> Iterator[Place]:
-    disk = folder / "disk"
+def full_db(directory: Path) -> Iterator[Place]:
+    disk = directory / "disk"
     disk.mkdir()
     command("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", str(disk))
     ballast = disk / "ballast"
     yield Place(
         path=disk,
-        flags=(f"--wal-dir={folder / 'wal'}",),
+        flags=(f"--wal-dir={directory / 'wal'}",),
         spoil=lambda: fill(ballast),
-        mend=ballast.unlink,
+        fix=ballast.unlink,
         value=VALUE,
         says=("/snap/db", "no space left on device"),
         data=disk,  # its log lies beside it, on a disk that works
@@ -84,8 +84,8 @@ def full_db(folder: Path) -> Iterator[Place]:
 
 
 @contextlib.contextmanager
-def read_only(folder: Path) -> Iterator[Place]:
-    image, disk = folder / "image", folder / "disk"
+def read_only(directory: Path) -> Iterator[Place]:
+    image, disk = directory / "image", directory / "disk"
     disk.mkdir()
     with image.open("wb") as file:
         file.truncate(IMAGE_MIB << 20)
@@ -101,7 +101,7 @@ def read_only(folder: Path) -> Iterator[Place]:
         command("umount", str(disk))
         raise NotHereError("ext4 can't be told to fail here")
 
-    def mend() -> None:
+    def fix() -> None:
         command("umount", str(disk))
         command("mount", "-o", "loop,errors=remount-ro", str(image), str(disk))
 
@@ -109,7 +109,7 @@ def read_only(folder: Path) -> Iterator[Place]:
         path=disk,
         flags=(),
         spoil=lambda: trigger.write_text("spoiled by a test"),
-        mend=mend,
+        fix=fix,
         value=VALUE,
         says=(str(disk), ""),
         data=disk,  # its log lies beside it, on a disk that works
@@ -136,10 +136,10 @@ def put_until_refused(client: V3, place: Place) -> tuple[int, str]:
     return MOST, "OK"
 
 
-def suffer(program: Program, name: str, folder: Path) -> tuple[int, str]:
+def suffer(program: Program, name: str, directory: Path) -> tuple[int, str]:
     """How the member ends there; nothing it acknowledged may be missing once the place is mended."""
-    folder.mkdir()
-    with PLACES[name](folder) as place:
+    directory.mkdir()
+    with PLACES[name](directory) as place:
         with start(program, place.data, *place.flags) as member, connect(member.address) as client:
             acknowledged, code = put_until_refused(client, place)
             assert acknowledged >= BEFORE
@@ -147,7 +147,7 @@ def suffer(program: Program, name: str, folder: Path) -> tuple[int, str]:
             ended = member.process.wait(END_S)
             if program.name == "balsad":
                 _check_last_output(member, place)
-        place.mend()
+        place.fix()
         _check_kept(program, place, member, acknowledged)
         return ended, code
 
@@ -175,11 +175,11 @@ def _check_kept(program: Program, place: Place, like: Member, acknowledged: int)
         client.put(b"after", b"1")
 
 
-def play(name: str, folder: Path) -> None:
+def play(name: str, directory: Path) -> None:
     command("ip", "link", "set", "lo", "up")
     begun = time.monotonic()
-    ours = suffer(balsad(), name, folder / "ours")
-    theirs = suffer(real(), name, folder / "theirs")
+    ours = suffer(balsad(), name, directory / "ours")
+    theirs = suffer(real(), name, directory / "theirs")
     print(f"{name}: balsad {ours}, the real etcd {theirs}, {time.monotonic() - begun:.1f} s")
     assert ours[0] == 1
     # The real one panics in some of these places, which is a 2.

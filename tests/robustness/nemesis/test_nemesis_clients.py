@@ -40,8 +40,8 @@ PROGRAM = Path(__file__).resolve().parents[2] / "kit" / "programs" / "cuttable_m
 class Members:
     """Three processes that can be killed, frozen and cut off."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._clients, self._peers = ([HeldPort() for _ in range(3)] for _ in range(2))
         self._processes: list[subprocess.Popen[str] | None] = [None] * 3
         self.endpoints = [f"127.0.0.1:{port.number}" for port in self._clients]
@@ -51,8 +51,12 @@ class Members:
     def start(self, at: int) -> None:
         client, peer = (f"http://127.0.0.1:{ports[at].number}" for ports in (self._clients, self._peers))
         founders = ",".join(f"m{number}=http://127.0.0.1:{port.number}" for number, port in enumerate(self._peers))
-        flags = [f"--name=m{at}", *member_flags(self._folder / f"m{at}", client, peer, founders), "--unsafe-no-fsync"]
-        with (self._folder / f"m{at}.log").open("a") as log:
+        flags = [
+            f"--name=m{at}",
+            *member_flags(self._directory / f"m{at}", client, peer, founders),
+            "--unsafe-no-fsync",
+        ]
+        with (self._directory / f"m{at}.log").open("a") as log:
             self._processes[at] = subprocess.Popen(
                 [sys.executable, PROGRAM, *flags], stdin=subprocess.PIPE, stderr=log, env=clean_environment(), text=True
             )

@@ -115,7 +115,7 @@ def test_a_watch_from_a_past_index_equals_a_watch_started_then(history: list[Req
 
     late = store.watch("/1/a/b", since_index=1)
 
-    # The history also tells of a deleted folder when nothing was at the path.
+    # The history also tells of a deleted directory when nothing was at the path.
     got_live, got_late = live.take(), late.take()
     if got_live:
         assert got_late and got_late[0].index <= got_live[0].index

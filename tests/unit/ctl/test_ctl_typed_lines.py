@@ -140,7 +140,7 @@ def test_a_byte_order_mark_is_not_part_of_the_first_variable() -> None:
     assert environ == {"ETCD_NAME": "a"}
 
 
-def test_a_folder_of_that_very_name_is_meant(tmp_path: Path) -> None:
+def test_a_directory_of_that_very_name_is_meant(tmp_path: Path) -> None:
     """The real etcd makes it, and a member may have been running on it."""
     (tmp_path / "data\r").mkdir()
     environ = {"ETCD_DATA_DIR": str(tmp_path / "data\r"), "ETCD_WAL_DIR": str(tmp_path / "wal\r")}

@@ -40,12 +40,14 @@ from tests.kit.waiting import wait_until
 
 ROUNDS = int(os.environ.get("BALSAD_ROUNDS", sized(1, full=20)))
 MOMENTS = sized(2, full=5)
-LOST_S = {"folder": 1.0, "sftp": 1.0, "s3": 5.0}
+LOST_S = {"directory": 1.0, "sftp": 1.0, "s3": 5.0}
 CASES = [
-    *long(("3.6", 200, "folder")),
-    *soak(("balsad", 500, "folder"), ("3.7", 500, "sftp"), ("3.7", 500, "s3")),
+    *long(("3.6", 200, "directory")),
+    *soak(("balsad", 500, "directory"), ("3.7", 500, "sftp"), ("3.7", 500, "s3")),
     *soak(
-        *((line, rate, "folder") for line in LINES for rate in (500, 2000)), ("balsad", 2000, "folder"), release=False
+        *((line, rate, "directory") for line in LINES for rate in (500, 2000)),
+        ("balsad", 2000, "directory"),
+        release=False,
     ),
 ]
 PASSWORD = "root:secret"
@@ -107,24 +109,24 @@ def enable_users(one: Cluster) -> None:
     one.ctl("auth", "enable")
 
 
-def secure(one: Cluster, folder: Path) -> tuple[list[str], Path]:
+def secure(one: Cluster, directory: Path) -> tuple[list[str], Path]:
     """Have each member answer over TLS, too; returns these URLs, and the authority's certificate."""
     top = authority("cluster")
     own = issue("member", top, names=("127.0.0.1",))
     files = {"ca.pem": top.pem, "cert.pem": own.pem, "key.pem": own.key_pem}
     for name, content in files.items():
-        (folder / name).write_bytes(content)
+        (directory / name).write_bytes(content)
     urls = []
     ports = {seat.name: HeldPort() for seat in one.seats}
     for seat in one.seats:
         urls.append(f"https://127.0.0.1:{ports[seat.name].number}")
         listening = f"--listen-client-urls={seat.client_url},{urls[-1]}", f"--advertise-client-urls={urls[-1]}"
-        certificate = f"--cert-file={folder / 'cert.pem'}", f"--key-file={folder / 'key.pem'}"
+        certificate = f"--cert-file={directory / 'cert.pem'}", f"--key-file={directory / 'key.pem'}"
         program = one.members[seat.name].program
         one.members[seat.name].stop()
         one.start(seat.name, program, *listening, *certificate)
         one.wait_healthy(seat.name)
-    return urls, folder / "ca.pem"
+    return urls, directory / "ca.pem"
 
 
 @pytest.mark.slow
@@ -170,11 +172,17 @@ def test_losing_all_disks_loses_at_most_the_last_second(release: str, rate: int,
 
 
 def check(
-    folder: Path, one: Cluster, writes: list[Write], ended: float, chance: random.Random, safe_until: float, stored: int
+    directory: Path,
+    one: Cluster,
+    writes: list[Write],
+    ended: float,
+    chance: random.Random,
+    safe_until: float,
+    stored: int,
 ) -> None:
-    data = folder / "restored"
+    data = directory / "restored"
     result = balsadm("-C", "prod", "restore", "latest", "--to-dir", data)
-    assert result.code == 0, result.error + (folder / "follower.log").read_text()
+    assert result.code == 0, result.error + (directory / "follower.log").read_text()
     state = FileState(str(data))
     revision = state.revision
     state.close()
@@ -193,11 +201,11 @@ def check(
         hashes = {member.etcdctl(*hash_at(revision)).split(", ")[1] for member in (restored, one.members["m1"])}
     assert len(hashes) == 1, hashes
 
-    check_time(folder, writes, int(ended), revision)
+    check_time(directory, writes, int(ended), revision)
     for _ in range(MOMENTS):
-        check_time(folder, writes, int(chance.uniform(writes[0].at + 1, ended)), revision)
+        check_time(directory, writes, int(chance.uniform(writes[0].at + 1, ended)), revision)
         wanted = chance.randrange(next(iter(writes)).revision, revision + 1)
-        place = folder / f"at-{wanted}-{time.monotonic_ns()}"
+        place = directory / f"at-{wanted}-{time.monotonic_ns()}"
         earlier = balsadm("-C", "prod", "-w", "json", "restore", "--at", wanted, "--to-dir", place)
         if earlier.code:
             backups = balsadm("-C", "prod", "-w", "json", "backup", "list").json["result"]["backups"]
@@ -211,9 +219,9 @@ def hash_at(revision: int) -> tuple[str, ...]:
     return ("endpoint", "hashkv", f"--rev={revision}", f"--user={PASSWORD}")
 
 
-def check_time(folder: Path, writes: list[Write], at: int, last_stored: int = 0) -> None:
+def check_time(directory: Path, writes: list[Write], at: int, last_stored: int = 0) -> None:
     """A time to the second means what had been written by then."""
-    place = folder / f"time-{at}-{time.monotonic_ns()}"
+    place = directory / f"time-{at}-{time.monotonic_ns()}"
     text = datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     done = balsadm("-w", "json", "restore", "--at", text, "--to-dir", place)
     if done.code and done.json["findings"][0]["id"] == "time-after-archiver":

@@ -108,7 +108,7 @@ def test_an_invalid_file_is_refused_with_location_and_remedy(
 
 
 def test_adding_and_choosing_keep_comments_and_other_clusters(tmp_path: Path) -> None:
-    path = tmp_path / "folder" / "clusters.toml"
+    path = tmp_path / "directory" / "clusters.toml"
     cluster_file.add(str(path), "prod", {"endpoints": ["a:1"]}, make_default=True)
     path.write_text("# ours\n" + path.read_text())
     cluster_file.add(str(path), "a b", {"endpoints": ['b"\n:1']}, make_default=False)

@@ -35,9 +35,9 @@ def etcd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
         yield member
 
 
-def after_first_round(monkeypatch: pytest.MonkeyPatch, mend: Callable[[], object]) -> None:
-    """`mend` runs in place of the first pause, and Ctrl-C comes in the second."""
-    real, steps = time.sleep, [mend]
+def after_first_round(monkeypatch: pytest.MonkeyPatch, fix: Callable[[], object]) -> None:
+    """`fix` runs in place of the first pause, and Ctrl-C comes in the second."""
+    real, steps = time.sleep, [fix]
 
     def sleep(seconds: float) -> None:
         if sys._getframe(1).f_globals["__name__"] != "balsad.balsadm.cli.backup.backups":
@@ -50,8 +50,8 @@ def after_first_round(monkeypatch: pytest.MonkeyPatch, mend: Callable[[], object
     monkeypatch.setattr(time, "sleep", sleep)
 
 
-def backups_in(folder: Path) -> int:
-    return len(list(folder.glob("target/*/manifest.json")))
+def backups_in(directory: Path) -> int:
+    return len(list(directory.glob("target/*/manifest.json")))
 
 
 def test_periodic_backup_survives_a_member_that_exits_before_its_snapshot(

@@ -185,14 +185,14 @@ SYSTEMCTL = """#!{python}
 # Runs a oneshot service as systemd 219 does: nothing of the caller's environment, output to a journal.
 import re, subprocess, sys
 from pathlib import Path
-folder, args = Path("{folder}"), sys.argv[1:]
-with open(folder / "calls", "a") as file:
+directory, args = Path("{directory}"), sys.argv[1:]
+with open(directory / "calls", "a") as file:
     print(*args, file=file)
 if args[0] == "start":
-    text = (folder / args[1]).read_text()
+    text = (directory / args[1]).read_text()
     environ = dict(re.findall(r"^Environment=(\\w+)=(.*)$", text, re.M))
     command = re.search(r"^ExecStart=(.*)$", text, re.M)[1].split()
-    with open(folder / "journal", "wb") as file:
+    with open(directory / "journal", "wb") as file:
         sys.exit(subprocess.run(command, env=environ, cwd="/", stdout=file, stderr=file).returncode)
 if args[0] == "show" and "--value" not in args:
     print("ExecMainPID=1234")
@@ -201,12 +201,12 @@ if args[0] == "show" and "--value" not in args:
 
 @pytest.fixture
 def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A folder of units, with a `systemctl` that starts services."""
+    """A directory of units, with a `systemctl` that starts services."""
     directory = tmp_path / "units"
     directory.mkdir()
     (tmp_path / "bin").mkdir()
     programs = {
-        "systemctl": SYSTEMCTL.format(python=sys.executable, folder=directory),
+        "systemctl": SYSTEMCTL.format(python=sys.executable, directory=directory),
         "journalctl": f"#!/bin/sh\ncase $* in *_PID=1234) cat {directory}/journal ;; esac\n",
         "balsadm": f"#!/bin/sh\nexec {sys.executable} -c 'from balsad.balsadm.cli import main; main()' \"$@\"\n",
     }

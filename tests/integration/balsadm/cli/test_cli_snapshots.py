@@ -41,7 +41,7 @@ def run(*words, code=0):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("place", ["folder", "s3", "sftp"])
+@pytest.mark.parametrize("place", ["directory", "s3", "sftp"])
 def test_snapshots_are_listed_verified_and_restored(place, snapshot, config, tmp_path):
     good = {"2026/etcd-2026-12-18T15:00:00+00:00": snapshot, "nightly.db.gz": gzip.compress(snapshot)}
     bad = {"damaged.db": snapshot.replace(b"the value", b"THE VALUE"), "empty.db": b""}

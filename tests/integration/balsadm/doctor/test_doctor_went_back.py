@@ -27,7 +27,7 @@ def test_an_emptied_cluster_is_reported_until_the_operator_keeps_it(tmp_path, mo
         for number in range(20):
             cluster.put(f"orders/{number}", "paid")
         assert errors("status")[0] == []
-        cluster.begin_anew()
+        cluster.recreate()
         cluster.put("heartbeat", "1")
         assert errors("status")[0] == ["went-back"]
 

@@ -26,9 +26,9 @@ from tests.kit.waiting import wait_for_success, wait_until
 pytestmark = pytest.mark.real
 
 
-def machine(folder: Path) -> Path:
+def machine(directory: Path) -> Path:
     """The root of a machine with nothing on it."""
-    root = folder / "machine"
+    root = directory / "machine"
     (root / "etc").mkdir(parents=True)
     return root
 
@@ -108,9 +108,9 @@ def test_an_endpoint_of_another_cluster_is_reported(tmp_path: Path, monkeypatch:
         assert balsadm("cluster", "add", "both", "--endpoints", ",".join(urls)).code == 3
 
 
-def openssl(folder: Path, command: str) -> None:
+def openssl(directory: Path, command: str) -> None:
     """Run a remedy as it was printed."""
-    subprocess.run(["sh", "-ec", command], cwd=folder, check=True, capture_output=True)
+    subprocess.run(["sh", "-ec", command], cwd=directory, check=True, capture_output=True)
 
 
 @pytest.mark.long

@@ -128,7 +128,7 @@ def test_a_cluster_that_was_replaced_is_reported_and_archived_while_idle(hook, t
             guard.wait(lambda: "Full backup" in guard.log())
             cluster.put("key", "old")
             guard.wait(segment_directories)
-        cluster.begin_anew()
+        cluster.recreate()
         for number in range(20):
             cluster.put("key", f"new {number}")
         with running_guard(tmp_path / "guard") as guard:

@@ -21,18 +21,18 @@ LASTS_S = 5.0
 class TlsHosts(Hosts):
     """Members that show a certificate to clients and to each other."""
 
-    def __init__(self, folder: Path, kind: str) -> None:
+    def __init__(self, directory: Path, kind: str) -> None:
         from tests.kit.certs.authority import Authority
 
-        self.authority, self.ca = Authority(), folder / "ca.pem"
-        super().__init__(folder, programs_of(kind), ())
+        self.authority, self.ca = Authority(), directory / "ca.pem"
+        super().__init__(directory, programs_of(kind), ())
         self.ca.write_bytes(self.authority.pem)
         self.http_tls = ssl.create_default_context(cafile=self.ca)
         for host in self.hosts:
             host.client_url, host.peer_url = (
                 url.replace("http:", "https:") for url in (host.client_url, host.peer_url)
             )
-            own = f"cert-file={folder}/{host.name}.pem", f"key-file={folder}/{host.name}-key.pem"
+            own = f"cert-file={directory}/{host.name}.pem", f"key-file={directory}/{host.name}-key.pem"
             host.flags = [
                 *(f"--{flag}" for flag in own),
                 *(f"--peer-{flag}" for flag in own),
@@ -50,7 +50,7 @@ class TlsHosts(Hosts):
 
     def certify(self, host: Host, lasts_s: float) -> None:
         for name, pem in zip(("", "-key"), self.authority.issue_pem(host.name, lasts_s=lasts_s), strict=True):
-            (self.folder / f"{host.name}{name}.pem").write_bytes(pem)
+            (self.directory / f"{host.name}{name}.pem").write_bytes(pem)
 
     def client(self, *hosts: Host, loop: SmallLoop | None = None) -> Client:
         tls = ssl.create_default_context(cafile=str(self.ca))

@@ -27,17 +27,17 @@ from tests.unit.balsadm.hosts.test_hosts_containers import ETCD, ID
 COMMANDS = {"stop": "true", "start": "true"}
 
 
-def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def fake_ssh(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An `ssh` whose every host is this machine, with BusyBox alone, and OpenRC's services in `init.d`."""
     busybox = shutil.which("busybox")
     if busybox is None:
         pytest.skip("busybox is not installed (package busybox-static)")
-    tools, bin = folder / "tools", folder / "bin"
+    tools, bin = directory / "tools", directory / "bin"
     tools.mkdir()
     bin.mkdir()
     subprocess.run([busybox, "--install", "-s", tools], check=True)
     # The request is the first line of the input.
-    request = f"{tools}/head -n 1 | {tools}/sed 's,/etc/init.d,{folder}/init.d,g; s,/run/systemd,/nonexistent,g'"
+    request = f"{tools}/head -n 1 | {tools}/sed 's,/etc/init.d,{directory}/init.d,g; s,/run/systemd,/nonexistent,g'"
     script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\n{request} | PATH={tools} {tools}/sh\n'
     (bin / "ssh").write_text(script)
     (bin / "ssh").chmod(0o755)
@@ -168,13 +168,13 @@ def test_a_stopped_container_is_started_by_its_runtime(
     )
 
 
-def openrc_host(folder: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> None:
+def openrc_host(directory: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> None:
     """A host whose `rc-service` says this of etcd."""
-    fake_ssh(folder, monkeypatch)
-    (folder / "init.d").mkdir()
-    (folder / "init.d" / "etcd").touch()
-    (folder / "tools" / "rc-service").write_text(f"#!/bin/sh\necho ' * status: {status}'\n")
-    (folder / "tools" / "rc-service").chmod(0o755)
+    fake_ssh(directory, monkeypatch)
+    (directory / "init.d").mkdir()
+    (directory / "init.d" / "etcd").touch()
+    (directory / "tools" / "rc-service").write_text(f"#!/bin/sh\necho ' * status: {status}'\n")
+    (directory / "tools" / "rc-service").chmod(0o755)
 
 
 @pytest.mark.long

@@ -48,6 +48,6 @@ def test_only_a_successor_that_balsadm_has_made_is_followed(tmp_path, monkeypatc
         assert not findings("status") & {"cluster-mismatch", "went-back"}
         assert cluster_id(config) == cluster_id(cluster.config) != first_id
 
-        cluster.begin_anew("--initial-cluster-token=another")
+        cluster.recreate("--initial-cluster-token=another")
         assert "cluster-mismatch" in findings("status")
         assert cluster_id(config) == cluster_id(cluster.config)

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("no_da
 def another_machine(cluster, monkeypatch):
     """It has the cluster file, but no journal."""
     with monkeypatch.context() as patch:
-        patch.setenv("BALSAD_STATE_DIR", str(cluster.folder / "other-state"))
+        patch.setenv("BALSAD_STATE_DIR", str(cluster.directory / "other-state"))
         yield
 
 

@@ -78,7 +78,7 @@ def value_at(host: Host, key: str) -> str | None:
 
 
 def save_snapshot(cluster: Hosts, name: str) -> Path:
-    path = cluster.folder / name
+    path = cluster.directory / name
     etcdctl = Path(newest("3.6").command[0]).with_name("etcdctl")
     command = [etcdctl, f"--endpoints={cluster[0].client_url}", "snapshot", "save", path]
     subprocess.run(command, check=True, capture_output=True)
@@ -185,7 +185,7 @@ def test_a_resumed_recovery_loses_no_member_and_no_write_since_its_interruption(
     single[0].start()
     single.wait()
     with Client([single[0].client_url], timeout=60) as client:
-        added = client.cluster.add([Host(single.folder, "m2", single[0].program, ()).peer_url], is_learner=True)
+        added = client.cluster.add([Host(single.directory, "m2", single[0].program, ()).peer_url], is_learner=True)
         assert run("recover resume --yes", 3, "members-added")["next"] == ["balsadm recover abandon"]
         client.cluster.remove(added.member.ID)
     single.put("key", "later")
@@ -262,10 +262,10 @@ def test_a_compaction_does_not_hide_the_writes_of_a_reinstalled_cluster(single):
         revision = [client.kv.put("key", str(number)).header.revision for number in range(5)][-1]
     snapshot = save_snapshot(single, "a.db")
     assert lost_after_compaction("other") == (revision + 1, [])
-    single.begin_anew()
+    single.recreate()
 
     assert lost_after_compaction("") == (2, [])
-    single.begin_anew()
+    single.recreate()
     assert lost_after_compaction("other") == (2, [])
 
 
@@ -280,7 +280,7 @@ def reinstall_without_m3(cluster: Hosts, *flags: str) -> int:
     cluster[0].kill()  # otherwise m3 may transfer its leadership, and the terms would differ
     cluster[1].kill()
     cluster[2].stop()
-    cluster.begin_anew(*flags, hosts=cluster.hosts[:2])
+    cluster.recreate(*flags, hosts=cluster.hosts[:2])
     return write_keys(cluster[0], "new", 40)
 
 
@@ -313,7 +313,7 @@ def keep_writes_in_the_log(single: Hosts) -> None:
 def test_a_snapshot_is_not_taken_to_contain_writes_that_are_only_in_the_log(single):
     write_keys(single[0], "old", 5)
     snapshot = save_snapshot(single, "a.db")
-    single.begin_anew()
+    single.recreate()
     keep_writes_in_the_log(single)
     write_keys(single[0], "new", 5)
     single[0].kill()
@@ -510,7 +510,7 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
 
 
 def test_an_unreadable_db_file_beside_a_purged_log_does_not_rule_out_a_loss(cluster):
-    cluster.begin_anew("--snapshot-count=10")
+    cluster.recreate("--snapshot-count=10")
     write_keys(cluster[2], "orders", 30)
     reinstall_without_m3(cluster, "--snapshot-count=10")
     write_keys(cluster[0], "later", 40)

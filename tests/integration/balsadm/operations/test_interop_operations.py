@@ -98,7 +98,7 @@ def run(command, code=0, error=""):
 def run_elsewhere(cluster, *args):
     """From a machine that shares neither journals nor a backup target."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("BALSAD_STATE_DIR", str(cluster.folder / "elsewhere"))
+        patch.setenv("BALSAD_STATE_DIR", str(cluster.directory / "elsewhere"))
         return run(*args)
 
 
@@ -160,7 +160,7 @@ def create_cluster_on(host):
     hosts = (MemberHost(name="new", data_dir=str(host.data_dir)),)
     plan = CreatePlan(name="new", cluster_file="", hosts=hosts, timeout_s=1)
     goal = CreateGoal(name="new", members=("new",))
-    runner.carry_out(cluster, Journal(str(host.folder / "20261218-151200-new")), CreateCluster, lambda: plan, goal)
+    runner.carry_out(cluster, Journal(str(host.directory / "20261218-151200-new")), CreateCluster, lambda: plan, goal)
 
 
 def test_the_hosts_are_locked_while_there_is_no_quorum(single, before):
@@ -260,7 +260,7 @@ def test_a_lock_is_released_although_its_second_lease_was_not_granted(single, be
 
 def test_restored_data_has_no_lock(single):
     """The snapshot of a restart is saved under the lock."""
-    snapshot, data_dir = run("restart")["result"]["backup"], single.folder / "restored"
+    snapshot, data_dir = run("restart")["result"]["backup"], single.directory / "restored"
     run(f"restore {snapshot}")
     run(f"restore {snapshot} --to-dir {data_dir}")
 
@@ -289,7 +289,7 @@ def test_members_that_return_at_the_prompt_stop_a_rebuild(cluster, before, comma
 
 def test_no_cluster_is_restored_on_other_hosts_while_the_old_one_serves(single, before):
     assert balsadm("backup", "run").code == 0
-    old, new = single[0], Host(single.folder, "m2", single[0].program, ())
+    old, new = single[0], Host(single.directory, "m2", single[0].program, ())
     new.write_script(f"m2={new.peer_url}")
     single.hosts.append(new)
     single.write_config({"m1": "", "m2": ""})

@@ -130,12 +130,12 @@ def test_a_restore_fits_the_quota_or_says_so(tmp_path: Path, monkeypatch: pytest
             cluster.put(f"/k/{number % 3}", "v" * 200_000)
         cluster[0].stop()
         source = shutil.copyfile(cluster[0].data_dir / "member/snap/db", tmp_path / "source.db")
-        cluster.begin_anew("--quota-backend-bytes=300000")
+        cluster.recreate("--quota-backend-bytes=300000")
 
         refused = balsadm("restore", source, "--yes", "-w", "json")
         assert (refused.code, refused.json["findings"][-1]["id"]) == (3, "source-over-quota")
 
-        cluster.begin_anew("--quota-backend-bytes=4000000")
+        cluster.recreate("--quota-backend-bytes=4000000")
         assert balsadm("restore", source, "--yes").code == 0
         cluster.put("/after", "accepted")
         assert keys_of(cluster) == {b"/k/0", b"/k/1", b"/k/2", b"/after"}

@@ -14,7 +14,7 @@ from tests.kit.hosts.recover_hosts import Host, Hosts, operated
 
 def new_host(cluster: Hosts, old: Host) -> Host:
     """A machine that takes a member's place, with settings of its own in the cluster file."""
-    directory = cluster.folder / "new"
+    directory = cluster.directory / "new"
     directory.mkdir()
     host = Host(directory, old.name, old.program, old.flags)
     host.write_script(cluster.initial.replace(old.peer_url, host.peer_url))

@@ -16,11 +16,11 @@ from tests.kit.hosts.recover_hosts import Host, operated
 from tests.kit.processes.servers import HeldPort, balsad, start
 
 
-def carry(folder: Path, hosts: Sequence[Host]) -> None:
+def carry(directory: Path, hosts: Sequence[Host]) -> None:
     """What the last lines tell to do."""
     for verb in ("stop", "start"):
         for host in hosts:
-            subprocess.run(["sh", folder / f"{host.name}.sh", verb], check=True, capture_output=True)
+            subprocess.run(["sh", directory / f"{host.name}.sh", verb], check=True, capture_output=True)
 
 
 @pytest.mark.soak

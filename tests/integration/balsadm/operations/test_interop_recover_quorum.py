@@ -183,7 +183,7 @@ def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
         status = balsadm("backup", "run", "--no-restore-test")
         assert status.code == 0, status.error
         cluster.note_id()
-        cluster.begin_anew("--initial-cluster-token=again")
+        cluster.recreate("--initial-cluster-token=again")
         cluster.put("load/another", "new")
 
         assert balsadm("restore", "latest", "--yes").code == 3

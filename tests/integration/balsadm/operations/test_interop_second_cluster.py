@@ -31,7 +31,7 @@ def test_a_restore_asks_the_members_that_only_its_snapshot_lists(tmp_path, monke
         save = [judges.judge("3.6", "etcdctl"), f"--endpoints={first.client_url}", "snapshot", "save", snapshot]
         subprocess.run(save, check=True, capture_output=True)
         cluster.initial = f"{first.name}={first.peer_url}"
-        cluster.begin_anew("--initial-cluster-token=empty", hosts=[first])
+        cluster.recreate("--initial-cluster-token=empty", hosts=[first])
         cluster.wait(second, third)
         cluster.config.with_suffix(".members.json").unlink(missing_ok=True)
         cluster.hosts = [first]
@@ -54,7 +54,7 @@ def test_the_repair_of_a_split_member_names_its_clients(tmp_path, monkeypatch):
     with operated(tmp_path, "3.6", monkeypatch) as cluster:
         first, second, third = cluster.hosts
         cluster.initial = f"{third.name}={third.peer_url}"
-        cluster.begin_anew("--initial-cluster-token=empty", hosts=[third])
+        cluster.recreate("--initial-cluster-token=empty", hosts=[third])
         cluster.wait(first, second)
 
         with third.ended():
@@ -72,15 +72,15 @@ def test_a_survivor_prevails_over_the_emptied_founder_that_has_its_cluster_id(tm
         both, alone = cluster.initial, f"{first.name}={first.peer_url}"
         second.kill()
         cluster.initial = alone
-        cluster.begin_anew(hosts=[first])
+        cluster.recreate(hosts=[first])
         add = ["member", "add", second.name, f"--peer-urls={second.peer_url}", f"--endpoints={first.client_url}"]
         subprocess.run([judges.judge("3.6", "etcdctl"), *add, "--command-timeout=60s"], check=True, capture_output=True)
         cluster.initial = both
-        cluster.begin_anew("--initial-cluster-state=existing", hosts=[second])
+        cluster.recreate("--initial-cluster-state=existing", hosts=[second])
         for number in range(20):
             cluster.put("key", str(number), second)
         cluster.initial = alone
-        cluster.begin_anew(hosts=[first])
+        cluster.recreate(hosts=[first])
 
         async def selected():
             client = cluster.client(first, second)

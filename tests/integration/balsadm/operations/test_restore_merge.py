@@ -97,7 +97,7 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
         going_back = balsadm("recover", "--from", old, "--dry-run", "-w", "json")
         assert (going_back.code, len(going_back.json["result"]["steps"])) == (0, 1), going_back.out
 
-        cluster.begin_anew()
+        cluster.recreate()
 
         refused = merge("--yes")
         assert (refused.code, refused.json["findings"][0]["id"]) == (3, "merge-unrelated")

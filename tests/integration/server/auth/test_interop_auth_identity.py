@@ -55,15 +55,15 @@ def key_pair(kind: str) -> tuple[bytes, bytes]:
     )
 
 
-def jwt_option(method: str, folder: Path, *, verify_only: bool = False) -> str:
+def jwt_option(method: str, directory: Path, *, verify_only: bool = False) -> str:
     if method.startswith("HS"):
-        (folder / "key").write_bytes(b"a secret of our own")
-        return f"--auth-token=jwt,sign-method={method},priv-key={folder}/key"
+        (directory / "key").write_bytes(b"a secret of our own")
+        return f"--auth-token=jwt,sign-method={method},priv-key={directory}/key"
     private, public = key_pair("ec" if method.startswith("ES") else "rsa")
-    (folder / "key").write_bytes(private)
-    (folder / "key.pub").write_bytes(public)
-    private_option = "" if verify_only else f",priv-key={folder}/key"
-    return f"--auth-token=jwt,sign-method={method},pub-key={folder}/key.pub{private_option},ttl=5m"
+    (directory / "key").write_bytes(private)
+    (directory / "key.pub").write_bytes(public)
+    private_option = "" if verify_only else f",priv-key={directory}/key"
+    return f"--auth-token=jwt,sign-method={method},pub-key={directory}/key.pub{private_option},ttl=5m"
 
 
 @pytest.mark.real
@@ -200,13 +200,13 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
         assert web(ca, tmp_path, "root", f"https://{secure}/v3/kv/range")[0] == 200
 
 
-def web(authority: Authority, folder: Path, name: str, url: str) -> tuple[int, str]:
+def web(authority: Authority, directory: Path, name: str, url: str) -> tuple[int, str]:
     """Status and body of a JSON request that presents a certificate with this common name."""
     certificate, key = authority.issue_pem(name)
-    (folder / "web.crt").write_bytes(certificate)
-    (folder / "web.key").write_bytes(key)
-    context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
-    context.load_cert_chain(folder / "web.crt", folder / "web.key")
+    (directory / "web.crt").write_bytes(certificate)
+    (directory / "web.key").write_bytes(key)
+    context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
+    context.load_cert_chain(directory / "web.crt", directory / "web.key")
     # Without this header etcd uses the common name of its own certificate as the user name.
     request = urllib.request.Request(url, b'{"key":"YQ=="}', {"Accept": "*/*"})
     try:

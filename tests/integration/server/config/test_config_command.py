@@ -23,7 +23,7 @@ served: list[ServerConfig] = []
 
 @pytest.fixture(autouse=True)
 def _alone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
-    """No variables, a folder of its own, logging as before afterwards."""
+    """No variables, a directory of its own, logging as before afterwards."""
     root = logging.getLogger()
     handlers, level = list(root.handlers), root.level
     monkeypatch.setattr("os.environ", {})
@@ -121,7 +121,7 @@ def test_the_contents_of_the_data_dir_are_logged(
 
 
 @pytest.mark.parametrize(
-    ("folder", "flag", "code"),
+    ("directory", "flag", "code"),
     [
         ("member", "--proxy=on", 7),
         ("proxy", "--proxy=off", 8),
@@ -130,10 +130,10 @@ def test_the_contents_of_the_data_dir_are_logged(
     ],
 )
 def test_the_data_dir_selects_member_or_proxy(
-    fake_main: types.ModuleType, tmp_path: Path, folder: str, flag: str, code: int
+    fake_main: types.ModuleType, tmp_path: Path, directory: str, flag: str, code: int
 ) -> None:
     """Source: etcdmain.startEtcdOrProxyV2: the flag decides only if the directory is of neither kind."""
-    (tmp_path / "d" / folder).mkdir(parents=True)
+    (tmp_path / "d" / directory).mkdir(parents=True)
 
     assert main(["etcd", "--data-dir=d", flag]) == code
 

@@ -61,7 +61,7 @@ def told(output: str) -> list[object]:
 
 def same(
     arguments: list[str],
-    folder: Path,
+    directory: Path,
     capfd: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
     environ: dict[str, str] | None = None,
@@ -72,14 +72,14 @@ def same(
     environ = {"PATH": "/usr/bin", **(environ or {})}
     real = subprocess.run(
         [real_etcd(recent=recent), *arguments],
-        cwd=folder,
+        cwd=directory,
         env=environ,
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S,
         check=False,
     )
-    monkeypatch.chdir(folder)
+    monkeypatch.chdir(directory)
     monkeypatch.setattr("os.environ", environ)
     capfd.readouterr()
     code = main(["etcd", *arguments])
@@ -169,7 +169,7 @@ REFUSED = [
     [*LOCAL, "--logger=foo"],
     [*LOCAL, "--log-outputs=stdout", "--election-timeout=0"],
     [*LOCAL, "--log-outputs=stderr,stdout", "--election-timeout=0"],
-    [*LOCAL, "--log-outputs=/nonexistent/folder/file"],
+    [*LOCAL, "--log-outputs=/nonexistent/directory/file"],
     [*LOCAL, "--log-level=warn", "--election-timeout=0"],
     [*LOCAL, "--log-level=error", "--election-timeout=0"],
     [*LOCAL, "--listen-peer-urls=http://example.com:1"],

@@ -531,35 +531,35 @@ def test_a_data_dir_that_is_a_file(tmp_path: Path) -> None:
     assert path.read_text() == "mine"
 
 
-def foreign_db(folder: Path) -> None:
-    (folder / "member/snap").mkdir(parents=True)
-    (folder / "member/snap/db").write_text("hello" * 5000)
+def foreign_db(directory: Path) -> None:
+    (directory / "member/snap").mkdir(parents=True)
+    (directory / "member/snap/db").write_text("hello" * 5000)
 
 
-def db_folder(folder: Path) -> None:
-    (folder / "member/snap/db").mkdir(parents=True)
+def db_directory(directory: Path) -> None:
+    (directory / "member/snap/db").mkdir(parents=True)
 
 
-def foreign_wal(folder: Path) -> None:
-    (folder / "member/wal").mkdir(parents=True)
-    (folder / "member/wal/hello.wal").write_text("hello")
+def foreign_wal(directory: Path) -> None:
+    (directory / "member/wal").mkdir(parents=True)
+    (directory / "member/wal/hello.wal").write_text("hello")
 
 
-def wal_file(folder: Path) -> None:
-    (folder / "member").mkdir(parents=True)
-    (folder / "member/wal").write_text("hello")
+def wal_file(directory: Path) -> None:
+    (directory / "member").mkdir(parents=True)
+    (directory / "member/wal").write_text("hello")
 
 
-def proxy(folder: Path) -> None:
-    (folder / "proxy").mkdir(parents=True)
-    (folder / "member").mkdir(parents=True)
+def proxy(directory: Path) -> None:
+    (directory / "proxy").mkdir(parents=True)
+    (directory / "member").mkdir(parents=True)
 
 
 @pytest.mark.parametrize(
     ("make", "names"),
     [
         (foreign_db, "member/snap/db"),
-        (db_folder, "member/snap/db"),
+        (db_directory, "member/snap/db"),
         (foreign_wal, "member/wal"),
         (wal_file, "member/wal"),
         (proxy, "invalid datadir"),
@@ -579,8 +579,8 @@ def test_foreign_files_in_place_of_data_files(tmp_path: Path, make: Callable[[Pa
     assert {path: content for path, content in after.items() if path in before} == before
 
 
-def contents(folder: Path) -> dict[str, bytes]:
-    return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+def contents(directory: Path) -> dict[str, bytes]:
+    return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
 def test_extra_files_in_the_data_dir_are_only_logged(tmp_path: Path) -> None:
@@ -596,16 +596,16 @@ def test_extra_files_in_the_data_dir_are_only_logged(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may write anywhere")
-@pytest.mark.parametrize("folder", ["", "member", "member/wal", "member/snap"])
-def test_directories_without_permission(tmp_path: Path, folder: str) -> None:
+@pytest.mark.parametrize("directory", ["", "member", "member/wal", "member/snap"])
+def test_directories_without_permission(tmp_path: Path, directory: str) -> None:
     data = tmp_path / "data"
     (data / "member/wal").mkdir(parents=True)
     (data / "member/snap").mkdir(parents=True)
-    (data / folder).chmod(0o500)
+    (data / directory).chmod(0o500)
     try:
         code, lines = try_to_start(balsad(), data)
     finally:
-        (data / folder).chmod(0o700)
+        (data / directory).chmod(0o700)
 
     assert code == 1
     assert "permission denied" in last_words(lines)

@@ -20,10 +20,10 @@ FOREIGN = "has another history than this member"
 SAME = "compared all keys with other members"
 
 
-def backup(folder: Path, name: str, *values: str) -> Path:
+def backup(directory: Path, name: str, *values: str) -> Path:
     """A backup of a member with these values, one after the other, under one key."""
-    path = folder / f"{name}.db"
-    with start(balsad(), folder / name) as member:
+    path = directory / f"{name}.db"
+    with start(balsad(), directory / name) as member:
         for value in values:
             member.etcdctl("put", "key", value)
         member.etcdctl("snapshot", "save", str(path))
@@ -31,9 +31,9 @@ def backup(folder: Path, name: str, *values: str) -> Path:
 
 
 @contextlib.contextmanager
-def restored(folder: Path, kinds: str, snapshots: list[Path]) -> Iterator[Cluster]:
+def restored(directory: Path, kinds: str, snapshots: list[Path]) -> Iterator[Cluster]:
     """Members that run on a backup each, all with one token; nobody says that they are healthy."""
-    members = Cluster(folder, [Seat(f"m{at + 1}") for at in range(len(kinds))], ())
+    members = Cluster(directory, [Seat(f"m{at + 1}") for at in range(len(kinds))], ())
     try:
         for seat, snapshot in zip(members.seats, snapshots, strict=True):
             restore(members, seat.name, snapshot)
@@ -48,7 +48,7 @@ def restored(folder: Path, kinds: str, snapshots: list[Path]) -> Iterator[Cluste
 
 
 def restore(members: Cluster, name: str, snapshot: Path) -> None:
-    flags = [f"--name={name}", f"--data-dir={members.folder / name}", f"--initial-cluster={members.initial}"]
+    flags = [f"--name={name}", f"--data-dir={members.directory / name}", f"--initial-cluster={members.initial}"]
     url = members.seat(name).peer_url
     etcdutl(*("snapshot", "restore", str(snapshot)), *flags, f"--initial-advertise-peer-urls={url}")
 

@@ -14,9 +14,9 @@ from tests.kit.clients.auth_calls import connect
 from tests.kit.processes.servers import Program, balsad, newest, start
 
 
-def look(program: Program, folder: Path, *flags: str) -> tuple[list[str], bool]:
+def look(program: Program, directory: Path, *flags: str) -> tuple[list[str], bool]:
     """The warnings about http URLs, and whether the peer URL serves clients."""
-    with start(program, folder, *flags) as member:
+    with start(program, directory, *flags) as member:
         lines = [json.loads(line) for line in member.log_path.read_text().splitlines()]
         warnings = sorted(line["msg"] for line in lines if line["msg"].startswith("scheme is "))
         with connect(f"127.0.0.1:{member.peer_port.number}") as calls:

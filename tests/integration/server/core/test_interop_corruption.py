@@ -25,9 +25,9 @@ def programs(kinds: str) -> dict[str, Program]:
     return {f"m{at + 1}": KINDS[kind]() for at, kind in enumerate(kinds)}
 
 
-def tamper(folder: Path) -> None:
+def tamper(directory: Path) -> None:
     """Change a letter of a stored value, as a broken disk might."""
-    backend = Backend.open(real_env().disk, str(folder / "member" / "snap" / "db"))
+    backend = Backend.open(real_env().disk, str(directory / "member" / "snap" / "db"))
     rows = backend.scan(schema.KEY, b"", None)
     changed = [(key, value.replace(b"honest", b"forged")) for key, value in rows if b"honest" in value]
     assert changed
@@ -45,7 +45,7 @@ def tampered(members: Cluster, name: str) -> str:
     members.assert_equal()
     member_id = members.id_of(name)
     members.members[name].stop()
-    tamper(members.folder / name)
+    tamper(members.directory / name)
     return member_id
 
 
@@ -135,6 +135,6 @@ def test_consistent_members_raise_no_alarm(tmp_path: Path) -> None:
             members.start(behind, balsad())
             members.wait_healthy(behind)
         message = "finished compaction hash check"
-        members.until(message, lambda: any(message in path.read_text() for path in members.folder.glob("*.log")))
+        members.until(message, lambda: any(message in path.read_text() for path in members.directory.glob("*.log")))
         assert members.ctl("alarm", "list") == ""
         members.assert_equal()

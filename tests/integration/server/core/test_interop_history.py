@@ -97,8 +97,8 @@ def comparable(answer: Any) -> Any:
 class Pair:
     """The two servers."""
 
-    def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
+        self._directory = directory
         self._stack = stack
         self._lives = 0
         self.agree = False
@@ -109,7 +109,7 @@ class Pair:
         """Start with two new servers on two new data dirs."""
         self._stack.close()
         self._lives += 1
-        directory = self._folder / str(self._lives)
+        directory = self._directory / str(self._lives)
         directory.mkdir()
         enter = self._stack.enter_context
         self.ours = enter(connect(enter(start(balsad(), directory / "ours")).address))

@@ -20,16 +20,16 @@ STATES: Final = {
 }
 
 
-def outcomes(program: Program, folder: Path) -> dict[str, str]:
+def outcomes(program: Program, directory: Path) -> dict[str, str]:
     """How each request ends in each state, and whether the alarm is raised afterwards."""
     results = {}
-    with start(program, folder) as member, connect(member.address) as calls:
+    with start(program, directory) as member, connect(member.address) as calls:
         calls.call("KV/Put", rpc.PutRequest(key=b"a", value=b"0"))
         for lease_id in range(len(STATES)):
             calls.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease_id + 1, TTL=100000))
     for lease_id, (state, (quota, is_raised)) in enumerate(STATES.items(), 1):
         flag = f"--quota-backend-bytes={quota}"
-        with start(program, folder, flag, like=member) as member, connect(member.address) as calls:
+        with start(program, directory, flag, like=member) as member, connect(member.address) as calls:
             for case in cases(lease_id):
                 alarm(calls, rpc.AlarmRequest.ACTIVATE if is_raised else rpc.AlarmRequest.DEACTIVATE)
                 response = calls.outcome(case.method, case.request)

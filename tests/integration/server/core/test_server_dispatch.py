@@ -194,8 +194,8 @@ def test_entries_already_in_the_backend_do_not_modify_it_again(tmp_path: Path) -
     in_loop(again())
 
 
-def lengthen_log(folder: Path, entries: list[Entry]) -> None:
-    wal, replay = Wal.open_and_read(RealDisk(), str(folder / "data/member/wal"), WalSnapshot())
+def lengthen_log(directory: Path, entries: list[Entry]) -> None:
+    wal, replay = Wal.open_and_read(RealDisk(), str(directory / "data/member/wal"), WalSnapshot())
     wal.save(HardState(2, 0, replay.hard_state.commit), entries)
     wal.close()
 

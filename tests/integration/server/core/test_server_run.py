@@ -51,7 +51,7 @@ def ports() -> Iterator[Ports]:
     held.close()
 
 
-def config_on(folder: Path, ports: Ports, **fields: Any) -> ServerConfig:
+def config_on(directory: Path, ports: Ports, **fields: Any) -> ServerConfig:
     client, peer = f"http://127.0.0.1:{ports.client}", f"http://127.0.0.1:{ports.peer}"
     values: dict[str, Any] = {
         "listen_client_urls": (parse_url(client),),
@@ -61,7 +61,7 @@ def config_on(folder: Path, ports: Ports, **fields: Any) -> ServerConfig:
         "initial_cluster": f"default={peer}",
         **fields,
     }
-    return config_of(folder, **values)
+    return config_of(directory, **values)
 
 
 def env_with(disk: Disk | None = None) -> Env:
@@ -171,9 +171,9 @@ def test_a_failure_is_reported_and_closes_everything(tmp_path: Path, ports: Port
     in_loop(scenario())
 
 
-def break_a_row(folder: Path) -> None:
+def break_a_row(directory: Path) -> None:
     """The name of a revision loses its underscore: the index names a row that is not there."""
-    backend = Backend.open(RealDisk(), str(folder / "data/member/snap/db"))
+    backend = Backend.open(RealDisk(), str(directory / "data/member/snap/db"))
     name, kv = backend.scan(b"key", b"", None)[-1]
     backend.delete(b"key", name)
     backend.put(b"key", name.replace(b"_", b"\0"), kv)

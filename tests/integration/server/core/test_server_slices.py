@@ -319,7 +319,7 @@ def test_the_v2_tree_is_saved_across_loop_iterations(tmp_path: Path, monkeypatch
         async with running(tmp_path, snapshot_count=KEYS - 10, backend_batch_interval_s=3600.0) as harness:
             tree = harness.member.booted.tree
             for number in range(2000):
-                tree.set(f"/1/folder{number % 3}/{number}", value="before")
+                tree.set(f"/1/directory{number % 3}/{number}", value="before")
             wanted: list[bytes] = []
             steps: list[int] = []
             begin, step = TreeSaves.save, SaveJob.step
@@ -337,7 +337,7 @@ def test_the_v2_tree_is_saved_across_loop_iterations(tmp_path: Path, monkeypatch
                 nonlocal turns
                 turns += 1
                 if wanted:
-                    tree.set(f"/1/folder{turns % 3}/{turns}", value="after")
+                    tree.set(f"/1/directory{turns % 3}/{turns}", value="after")
                 beats.append(loop.call_soon(beat))
                 del beats[:-1]
 

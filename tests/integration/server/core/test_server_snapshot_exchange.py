@@ -64,8 +64,8 @@ async def ask(harness: Running, what: str, request: Any) -> Any:
     return await harness.answer(call)
 
 
-async def leader_state(folder: Path, **fields: Any) -> Brought:
-    async with running(folder, backend_batch_interval_s=3600.0, **fields) as harness:
+async def leader_state(directory: Path, **fields: Any) -> Brought:
+    async with running(directory, backend_batch_interval_s=3600.0, **fields) as harness:
         await ask(harness, "lease_grant", rpc.LeaseGrantRequest(ID=LEASE, TTL=1000))
         for number in range(KEYS):
             lease = LEASE if number % 3 == 0 else 0
@@ -73,7 +73,7 @@ async def leader_state(folder: Path, **fields: Any) -> Brought:
         await ask(harness, "delete_range", rpc.DeleteRangeRequest(key=b"k010", range_end=b"k020"))
         await ask(harness, "put", rpc.PutRequest(key=b"k015", value=b"again"))
         for number in range(KEYS // 4):
-            harness.member.booted.tree.set(f"/1/folder{number % 5}/{number}", value="v")
+            harness.member.booted.tree.set(f"/1/directory{number % 5}/{number}", value="v")
         return Brought(harness)
 
 

@@ -40,15 +40,15 @@ ROOT = "/_etcd/registry/"
 class Newcomer:
     """A member that is told of a registry, not of the others."""
 
-    def __init__(self, folder: Path, name: str, program: Program, *flags: str) -> None:
+    def __init__(self, directory: Path, name: str, program: Program, *flags: str) -> None:
         self.name = name
         self.client, self.peer = HeldPort(), HeldPort()
         self.client_url = f"http://127.0.0.1:{self.client.number}"
         self.peer_url = f"http://127.0.0.1:{self.peer.number}"
-        self.log = folder / f"{name}.log"
+        self.log = directory / f"{name}.log"
         self.flags = (
             f"--name={name}",
-            f"--data-dir={folder / name}",
+            f"--data-dir={directory / name}",
             f"--listen-client-urls={self.client_url}",
             f"--advertise-client-urls={self.client_url}",
             f"--listen-peer-urls={self.peer_url}",
@@ -77,12 +77,12 @@ class Newcomer:
 
 
 class Newcomers:
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.all: list[Newcomer] = []
 
     def start(self, name: str, program: Program, *flags: str) -> Newcomer:
-        self.all.append(Newcomer(self.folder, name, program, *flags))
+        self.all.append(Newcomer(self.directory, name, program, *flags))
         return self.all[-1]
 
     def wait(self, *members: Newcomer) -> None:
@@ -95,9 +95,9 @@ class Newcomers:
 
 
 @contextlib.contextmanager
-def newcomers(folder: Path) -> Iterator[Newcomers]:
-    folder.mkdir()
-    group = Newcomers(folder)
+def newcomers(directory: Path) -> Iterator[Newcomers]:
+    directory.mkdir()
+    group = Newcomers(directory)
     try:
         yield group
     finally:

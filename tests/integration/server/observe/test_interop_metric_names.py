@@ -17,9 +17,9 @@ LACKING = re.compile(r"go_(gc|memstats|sched)_|etcd_debugging_server_watch_send_
 MORE = {"etcd_network_known_peers gauge"}
 
 
-def families(who: Program, folder: Path, *flags: str) -> set[str]:
+def families(who: Program, directory: Path, *flags: str) -> set[str]:
     """Names and kinds after a little life."""
-    with start(who, folder, "--metrics=extensive", *flags) as member, connect(member.address) as client:
+    with start(who, directory, "--metrics=extensive", *flags) as member, connect(member.address) as client:
         client.put(b"a", b"1")
         client.range(b"a")
         client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"a"))]))

@@ -25,10 +25,10 @@ def programs(kinds: str) -> dict[str, Program]:
     return {f"m{at + 1}": KINDS[kind]() for at, kind in enumerate(kinds)}
 
 
-def backup(folder: Path, who: Program) -> Path:
+def backup(directory: Path, who: Program) -> Path:
     """A backup of a store with a history: values, a lease, a user, a compaction."""
-    path = folder / "backup.db"
-    with start(who, folder / "before") as member:
+    path = directory / "backup.db"
+    with start(who, directory / "before") as member:
         for at in range(30):
             member.etcdctl("put", f"key{at % 7}", f"value {at}")
         lease = member.etcdctl("lease", "grant", "1000").split()[1]
@@ -40,9 +40,9 @@ def backup(folder: Path, who: Program) -> Path:
 
 
 @contextlib.contextmanager
-def restored(folder: Path, snapshot: Path, utls: str, kinds: str, *flags: str):  # type: ignore[no-untyped-def]
+def restored(directory: Path, snapshot: Path, utls: str, kinds: str, *flags: str):  # type: ignore[no-untyped-def]
     """A running cluster whose members were restored by these tools and are run by these programs."""
-    members = Cluster(folder, [Seat(f"m{at + 1}") for at in range(len(kinds))], ())
+    members = Cluster(directory, [Seat(f"m{at + 1}") for at in range(len(kinds))], ())
     try:
         for seat, utl in zip(members.seats, utls, strict=True):
             UTLS[utl](
@@ -50,7 +50,7 @@ def restored(folder: Path, snapshot: Path, utls: str, kinds: str, *flags: str): 
                 "restore",
                 str(snapshot),
                 f"--name={seat.name}",
-                f"--data-dir={folder / seat.name}",
+                f"--data-dir={directory / seat.name}",
                 f"--initial-cluster={members.initial}",
                 f"--initial-advertise-peer-urls={seat.peer_url}",
                 "--initial-cluster-token=anew",

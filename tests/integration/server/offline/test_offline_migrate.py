@@ -22,27 +22,27 @@ from tests.kit.judges import judge
 from tests.kit.processes.servers import finish, our_etcdutl
 
 
-def data_dir(folder: Path, *, storage: str = "", needs: str = "") -> Path:
+def data_dir(directory: Path, *, storage: str = "", needs: str = "") -> Path:
     """A member's data dir at a storage version; its log has an entry that needs an etcd of version `needs`."""
     disk = real_env().disk
-    (folder / "member" / "snap").mkdir(parents=True)
-    backend = Backend.open(disk, str(folder / "member" / "snap" / "db"))
+    (directory / "member" / "snap").mkdir(parents=True)
+    backend = Backend.open(disk, str(directory / "member" / "snap" / "db"))
     schema.create_all_buckets(backend)
     schema.write_consistent_index(backend, 2, 2)
     schema.write_storage_version(backend, storage)
     backend.close()
-    wal = Wal.create(disk, str(folder / "member" / "wal"), b"\x08\x01\x10\x02", WalOptions(sync=INLINE))
+    wal = Wal.create(disk, str(directory / "member" / "wal"), b"\x08\x01\x10\x02", WalOptions(sync=INLINE))
     data = b""
     if needs:
         test = rpc_pb2.DowngradeVersionTestRequest(ver=needs)
         data = raft_internal_pb2.InternalRaftRequest(downgrade_version_test=test).SerializeToString()
     wal.save(HardState(2, 1, 2), [Entry(EntryType.NORMAL, 2, 1, b""), Entry(EntryType.NORMAL, 2, 2, data)])
     wal.close()
-    return folder
+    return directory
 
 
-def storage_of(folder: Path) -> str:
-    backend = Backend.open(real_env().disk, str(folder / "member" / "snap" / "db"))
+def storage_of(directory: Path) -> str:
+    backend = Backend.open(real_env().disk, str(directory / "member" / "snap" / "db"))
     try:
         return schema.read_storage_version(backend)
     finally:

@@ -137,10 +137,10 @@ def test_errors_match_etcdutl(tmp_path: Path, change: Callable[[bytearray], None
 
 @pytest.mark.parametrize(
     ("name", "words"),
-    [("none.db", "stat {path}: no such file or directory"), ("folder", "open {path}: is a directory")],
+    [("none.db", "stat {path}: no such file or directory"), ("directory", "open {path}: is a directory")],
 )
 def test_no_file(tmp_path: Path, name: str, words: str) -> None:
-    (tmp_path / "folder").mkdir()
+    (tmp_path / "directory").mkdir()
 
     with pytest.raises(OpsError) as caught:
         snapshot_status(str(tmp_path / name))

@@ -30,21 +30,21 @@ PUTS = {
 }
 
 
-def data_dir(folder: Path, tree: dict[str, str], requests: list[str]) -> Path:
+def data_dir(directory: Path, tree: dict[str, str], requests: list[str]) -> Path:
     """A member's data dir with a .snap file of this tree, and these v2 requests in the log behind it."""
     disk = real_env().disk
-    (folder / "member" / "snap").mkdir(parents=True)
+    (directory / "member" / "snap").mkdir(parents=True)
     store = Store()
     for path, value in {"/0/version": "3.5.0", **tree}.items():
         store.set(path, value=value)
-    wal = Wal.create(disk, str(folder / "member" / "wal"), b"\x08\x01\x10\x02", WalOptions(sync=INLINE))
+    wal = Wal.create(disk, str(directory / "member" / "wal"), b"\x08\x01\x10\x02", WalOptions(sync=INLINE))
     entries = [Entry(EntryType.NORMAL, 2, 1, encode_request(PUTS["key"]))]
     entries += [Entry(EntryType.NORMAL, 2, at, encode_request(PUTS[name])) for at, name in enumerate(requests, 2)]
     wal.save(HardState(2, 1, len(entries)), entries)
-    Snapshotter(disk, str(folder / "member" / "snap")).save(Snapshot(1, 2, ConfState(voters=(1,)), save(store)))
+    Snapshotter(disk, str(directory / "member" / "snap")).save(Snapshot(1, 2, ConfState(voters=(1,)), save(store)))
     wal.save_snapshot(WalSnapshot(1, 2, ConfState(voters=(1,))))
     wal.close()
-    return folder
+    return directory
 
 
 @pytest.mark.parametrize(

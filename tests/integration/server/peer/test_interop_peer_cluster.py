@@ -64,7 +64,7 @@ def run(work: Coroutine[Any, Any, None]) -> None:
 class Etcd:
     """A real member; `url` is where others find it, which may be a proxy in front of its port."""
 
-    def __init__(self, name: str, folder: Path, *, scheme: str = "http", program: str = "") -> None:
+    def __init__(self, name: str, directory: Path, *, scheme: str = "http", program: str = "") -> None:
         self.name = name
         self.program = program or real_etcd()
         self.client_port = HeldPort()
@@ -72,8 +72,8 @@ class Etcd:
         self.listens_at = f"{scheme}://127.0.0.1:{self.peer_port.number}"
         self.url = self.listens_at
         self.client_url = f"http://127.0.0.1:{self.client_port.number}"
-        self.folder = folder
-        self.log_path = folder / f"{name}.log"
+        self.directory = directory
+        self.log_path = directory / f"{name}.log"
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self, urls: dict[str, str], *flags: str) -> None:
@@ -82,7 +82,7 @@ class Etcd:
                 [
                     self.program,
                     f"--name={self.name}",
-                    f"--data-dir={self.folder / self.name}",
+                    f"--data-dir={self.directory / self.name}",
                     f"--listen-peer-urls={self.listens_at}",
                     f"--initial-advertise-peer-urls={self.url}",
                     f"--listen-client-urls={self.client_url}",
@@ -355,10 +355,10 @@ def test_an_etcd_leader_sends_its_snapshot_to_balsad(tmp_path: Path) -> None:
 class OurState:
     """A database and a v2 tree as a member has them after applying up to `index`."""
 
-    def __init__(self, folder: Path, members: Cluster, index: int, term: int) -> None:
+    def __init__(self, directory: Path, members: Cluster, index: int, term: int) -> None:
         env = real_env()
-        folder.mkdir(parents=True)
-        self.backend = Backend.open(env.disk, str(folder / "db"))
+        directory.mkdir(parents=True)
+        self.backend = Backend.open(env.disk, str(directory / "db"))
         schema.create_all_buckets(self.backend)
         self._tree = V2Store()
         cluster = Cluster(server_version=Version.parse("3.5.1"), cluster_id=members.cluster_id)

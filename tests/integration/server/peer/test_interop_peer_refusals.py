@@ -65,7 +65,7 @@ def requests(facts: Facts) -> dict[str, bytes]:
     other = {**greeting, "X-Etcd-Cluster-Id": "1"}
     return {
         "unknown path": raw("GET", "/nothing"),
-        "folder of members": raw("GET", "/members/"),
+        "directory of members": raw("GET", "/members/"),
         "members": raw("GET", "/members"),
         "members with a query": raw("GET", "/members?a=b"),
         "members by POST": raw("POST", "/members", body=b""),

@@ -24,9 +24,9 @@ class SecureSeat(Seat):
 
 
 class SecureCluster(Cluster):
-    def __init__(self, folder: Path, kinds: str) -> None:
-        folder.mkdir(exist_ok=True)
-        super().__init__(folder, [SecureSeat(f"m{at + 1}") for at in range(len(kinds))], ())
+    def __init__(self, directory: Path, kinds: str) -> None:
+        directory.mkdir(exist_ok=True)
+        super().__init__(directory, [SecureSeat(f"m{at + 1}") for at in range(len(kinds))], ())
         self.programs: dict[str, Program] = {f"m{at + 1}": KINDS[kind]() for at, kind in enumerate(kinds)}
 
     def begin(self, name: str, *flags: str) -> None:

@@ -40,7 +40,7 @@ def with_flags(program: Program) -> Program:
 def assert_sound(members: Cluster) -> None:
     """Assert that all members have the same data and that no log shows a crash."""
     members.assert_equal()
-    for path in members.folder.glob("*.log"):
+    for path in members.directory.glob("*.log"):
         text = path.read_text("utf-8", "replace")
         fatal_lines = [line for line in text.splitlines() if any(word in line for word in RUIN)]
         assert not fatal_lines, f"{path.name}: {fatal_lines[0][:1000]}"

@@ -436,9 +436,9 @@ def test_an_invalid_snapshot_body_is_refused(
 
 def test_a_full_disk_refuses_the_database(run_once: Run, tmp_path: Path) -> None:
     async def work() -> None:
-        folder = tmp_path / "gone"
-        async with end(1, folder) as ours:
-            folder.rmdir()
+        directory = tmp_path / "gone"
+        async with end(1, directory) as ours:
+            directory.rmdir()
             status, body, _ = await ask(ours, post("/raft/snapshot", snapshot_body(9, b"x" * 100), GREETING))
             assert status == 500
             assert body.startswith(b"failed to save KV snapshot (")

@@ -368,13 +368,13 @@ def test_a_self_signed_certificate_is_generated_once(run_once: Run, tmp_path: Pa
     env = real_env()
     tls = PeerTls.from_config(config_of(tmp_path, auto_tls=True), env)
     assert tls is not None
-    folder = tmp_path / "data" / "fixtures" / "peer"
-    assert sorted(path.name for path in folder.iterdir()) == ["cert.pem", "key.pem"]
-    assert stat.S_IMODE(os.stat(folder / "key.pem").st_mode) == 0o600
-    made = (folder / "cert.pem").read_bytes()
+    directory = tmp_path / "data" / "fixtures" / "peer"
+    assert sorted(path.name for path in directory.iterdir()) == ["cert.pem", "key.pem"]
+    assert stat.S_IMODE(os.stat(directory / "key.pem").st_mode) == 0o600
+    made = (directory / "cert.pem").read_bytes()
     again = PeerTls.from_config(config_of(tmp_path, auto_tls=True), env)
     assert again is not None
-    assert (folder / "cert.pem").read_bytes() == made
+    assert (directory / "cert.pem").read_bytes() == made
     other_tls = PeerTls.from_config(config_of(tmp_path / "other", auto_tls=True), env)
 
     async def work() -> None:

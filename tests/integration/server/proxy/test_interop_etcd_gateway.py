@@ -60,12 +60,12 @@ def test_gateway_output_matches_etcd(line: str) -> None:
 
 
 @contextmanager
-def gateway(name: str, folder: Path, *endpoints: str) -> Iterator[tuple[str, Callable[[], list[str]]]]:
+def gateway(name: str, directory: Path, *endpoints: str) -> Iterator[tuple[str, Callable[[], list[str]]]]:
     """Its address, and what it has logged."""
     port = HeldPort()
     address = f"127.0.0.1:{port.number}"
-    log = folder / f"gateway-{name}.log"
-    notified = folder / f"notify-{name}"
+    log = directory / f"gateway-{name}.log"
+    notified = directory / f"notify-{name}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd, log.open("wb") as out:
         systemd.bind(str(notified))
         systemd.settimeout(120)

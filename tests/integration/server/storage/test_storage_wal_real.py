@@ -76,7 +76,7 @@ def logged_puts(replay: Replay) -> list[bytes]:
     return keys
 
 
-def go_on(data_dir: Path, keys: list[str], value: bytes = b"ours") -> Replay:
+def continue_log(data_dir: Path, keys: list[str], value: bytes = b"ours") -> Replay:
     """Open a log as a server does and add committed puts."""
     wal, replay = Wal.open_and_read(DISK, wal_of(data_dir), WalSnapshot(), OPTIONS)
     state = replay.hard_state
@@ -221,7 +221,7 @@ def test_the_wal_of_a_killed_etcd_is_continued_by_balsad_and_back(tmp_path: Path
             theirs += put_until_killed(member, f"theirs{turn}", 200)
             like = member
         more = [f"ours{turn}-{number}" for number in range(50)]
-        replay = go_on(data_dir, more)
+        replay = continue_log(data_dir, more)
         assert {key.decode() for key in logged_puts(replay)} >= {*theirs, *ours}
         ours += more
 
@@ -236,7 +236,7 @@ def test_segments_written_by_balsad_and_etcd(tmp_path: Path) -> None:
     path = wal_of(data_dir)
     with start(real(), data_dir) as member:
         member.kill()
-    go_on(data_dir, [f"ours{number}" for number in range(63)], bytes(1_000_000))
+    continue_log(data_dir, [f"ours{number}" for number in range(63)], bytes(1_000_000))
     assert len(list_segments(DISK, path)) == 1
     with start(real(), data_dir, like=member) as member:
         client = V3(member.address)
@@ -245,7 +245,7 @@ def test_segments_written_by_balsad_and_etcd(tmp_path: Path) -> None:
         client.close()
     assert len(list_segments(DISK, path)) == 2
 
-    go_on(data_dir, [f"more{number}" for number in range(66)], bytes(1_000_000))
+    continue_log(data_dir, [f"more{number}" for number in range(66)], bytes(1_000_000))
 
     segments = list_segments(DISK, path)
     assert len(segments) == 3

@@ -33,11 +33,11 @@ def is_served(port: int, chain: str, key: str) -> bool:
         return False
 
 
-def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
+def served(who: str, directory: Path, *more: str) -> dict[str, bool]:
     """For each kind of certificate, whether a member that trusts all their CAs accepts a client with it."""
     program = balsad() if who == "balsad" else Program(f"etcd {who}", (judge(who),))
-    files = {name: make().write(folder / name) for name, make in KINDS.items()}
-    trust = folder / "trust.pem"
+    files = {name: make().write(directory / name) for name, make in KINDS.items()}
+    trust = directory / "trust.pem"
     trust.write_bytes(b"".join([Path(paths[2]).read_bytes() for paths in files.values()]))
     chain, key, _ = files["ordinary"]
     port = HeldPort()
@@ -45,7 +45,7 @@ def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
     flags = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}", "--client-cert-auth")
     flags += (f"--cert-file={chain}", f"--key-file={key}", f"--trusted-ca-file={trust}")
 
-    with start(program, folder / "data", *flags, *more, healthy=False) as member:
+    with start(program, directory / "data", *flags, *more, healthy=False) as member:
         wait_until(lambda: is_served(port.number, chain, key), member.logs, interval_s=0.1)
         taken = {name: is_served(port.number, paths[0], paths[1]) for name, paths in files.items()}
 

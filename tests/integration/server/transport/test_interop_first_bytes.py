@@ -98,10 +98,10 @@ def say(port: int, data: bytes, half_closed: bool) -> tuple[bytes, bool]:
 
 
 @contextlib.contextmanager
-def serving(who: Program, folder: Path) -> Iterator[tuple[int, int, Member]]:
+def serving(who: Program, directory: Path) -> Iterator[tuple[int, int, Member]]:
     """A plain and a secure port, and the member."""
-    folder.mkdir()
-    cert, key = Authority(folder).issue("server")
+    directory.mkdir()
+    cert, key = Authority(directory).issue("server")
     plain, secure = HeldPort(), HeldPort()
     urls = f"http://127.0.0.1:{plain.number},https://127.0.0.1:{secure.number}"
     flags = (
@@ -112,7 +112,7 @@ def serving(who: Program, folder: Path) -> Iterator[tuple[int, int, Member]]:
         # Who leaves without a word is told of there alone.
         "--log-level=debug",
     )
-    with start(who, folder / "data", *flags, healthy=False) as member:
+    with start(who, directory / "data", *flags, healthy=False) as member:
         wait_until(
             lambda: serves(plain.number, secure=False) and serves(secure.number, secure=True),
             member.logs,

@@ -38,8 +38,8 @@ def leaf() -> Issued:
 class Files:
     """A certificate, its key and a trust file that a test may spoil."""
 
-    def __init__(self, folder: Path) -> None:
-        self.cert, self.key, self.trust = (Path(path) for path in ordinary().write(folder))
+    def __init__(self, directory: Path) -> None:
+        self.cert, self.key, self.trust = (Path(path) for path in ordinary().write(directory))
 
     def serve(self) -> ssl.SSLContext:
         return make_context(self.tls())

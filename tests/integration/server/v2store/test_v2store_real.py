@@ -64,7 +64,7 @@ STEPS: list[tuple[str, str, dict[str, str]]] = [
     ("PUT", "/missing", {"value": "3", "prevExist": "true"}),
     ("PUT", "/dir/sub/file", {"value": "x"}),
     ("PUT", "/dir/sub/file/below/it", {"value": "x"}),
-    ("PUT", "/dir/sub", {"value": "on a folder"}),
+    ("PUT", "/dir/sub", {"value": "on a directory"}),
     ("PUT", "/new/way/", {"value": "slash"}),
     ("PUT", "/ttl", {"value": "t", "ttl": "1000"}),
     ("PUT", "/ttl", {"ttl": "2000", "refresh": "true", "prevExist": "true"}),

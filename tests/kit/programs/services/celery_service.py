@@ -5,9 +5,9 @@ import os
 from celery import Celery
 from wsgi_service import count
 
-folder = os.environ["QUEUE"]
-app = Celery("celery_service", broker="filesystem://", backend=f"file://{folder}")
-app.conf.broker_transport_options = {"data_folder_in": folder, "data_folder_out": folder}
+directory = os.environ["QUEUE"]
+app = Celery("celery_service", broker="filesystem://", backend=f"file://{directory}")
+app.conf.broker_transport_options = {"data_folder_in": directory, "data_folder_out": directory}
 
 
 @app.task

@@ -112,11 +112,11 @@ def with_certificate(**changes: object) -> Facts:
     return replace(HEALTHY, certificates=(replace(HEALTHY.certificates[0], **changes),))
 
 
-def with_data(folder: Path) -> Facts:
+def with_data(directory: Path) -> Facts:
     """A data dir that was moved aside long ago, and one that was not."""
     for name in ("data", "data.20201218-1512", "data.old"):
-        (folder / name / "member").mkdir(parents=True)
-    return replace(HEALTHY, machine=inspect_machine(str(folder), {}, str(folder / "data"), ""))
+        (directory / name / "member").mkdir(parents=True)
+    return replace(HEALTHY, machine=inspect_machine(str(directory), {}, str(directory / "data"), ""))
 
 
 SILENT = {"role": "no-answer", "error": "connection refused", "leader_id": 0, "health": Health.STOPPED}

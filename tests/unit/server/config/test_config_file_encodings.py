@@ -37,13 +37,13 @@ FORMS: dict[str, Callable[[str], bytes]] = {
 }
 
 
-def load_file(folder: Path, data: bytes) -> Loaded:
-    (folder / "etcd.yaml").write_bytes(data)
-    return load(["--config-file", str(folder / "etcd.yaml")], {}, lambda: "")
+def load_file(directory: Path, data: bytes) -> Loaded:
+    (directory / "etcd.yaml").write_bytes(data)
+    return load(["--config-file", str(directory / "etcd.yaml")], {}, lambda: "")
 
 
-def skipped(folder: Path, text: str) -> list[object]:
-    loaded = load_file(folder, text.encode())
+def skipped(directory: Path, text: str) -> list[object]:
+    loaded = load_file(directory, text.encode())
     assert loaded.config is not None, loaded.problem
     return [note.fields["reason"] for note in loaded.notes if note.level == "warn" and "reason" in note.fields]
 

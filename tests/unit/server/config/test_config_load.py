@@ -22,8 +22,8 @@ def read(*arguments: str, environ: dict[str, str] | None = None, host: str = "")
     return loaded.config
 
 
-def read_file(folder: Path, text: str) -> ServerConfig:
-    path = folder / "etcd.yaml"
+def read_file(directory: Path, text: str) -> ServerConfig:
+    path = directory / "etcd.yaml"
     path.write_text(text)
     return read("--config-file", str(path))
 

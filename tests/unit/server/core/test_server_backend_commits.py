@@ -21,9 +21,9 @@ BUCKET = b"key"
 
 
 class World:
-    def __init__(self, folder: Path, *, interval_s: float, operations_max: int) -> None:
+    def __init__(self, directory: Path, *, interval_s: float, operations_max: int) -> None:
         self.disk = FaultyDisk()
-        self.backend = Backend.open(self.disk, str(folder / "db"))
+        self.backend = Backend.open(self.disk, str(directory / "db"))
         self.backend.create_bucket(BUCKET)
         self.backend.commit()
         self.failures: list[BaseException] = []
@@ -41,17 +41,17 @@ class World:
 
 
 @asynccontextmanager
-async def world(folder: Path, *, interval_s: float = 3600.0, operations_max: int = 10_000) -> AsyncIterator[World]:
-    new_world = World(folder, interval_s=interval_s, operations_max=operations_max)
+async def world(directory: Path, *, interval_s: float = 3600.0, operations_max: int = 10_000) -> AsyncIterator[World]:
+    new_world = World(directory, interval_s=interval_s, operations_max=operations_max)
     yield new_world
     await new_world.commits.stop()
     new_world.backend.close()
 
 
-def on_disk(folder: Path) -> bytes | None:
+def on_disk(directory: Path) -> bytes | None:
     """What another process would read of the key, without waiting for the lock."""
-    copy = folder / "copy"
-    copy.write_bytes((folder / "db").read_bytes())
+    copy = directory / "copy"
+    copy.write_bytes((directory / "db").read_bytes())
     backend = Backend.open(FaultyDisk(), str(copy))
     value = backend.get(BUCKET, b"k")
     backend.close()
@@ -87,7 +87,7 @@ def test_backend_commits_early_when_many_writes_are_pending(tmp_path: Path) -> N
     in_loop(scenario())
 
 
-def first_commit_ms(folder: Path, writes: dict[int, list[bytes]], *, may_postpone: bool = True) -> int:
+def first_commit_ms(directory: Path, writes: dict[int, list[bytes]], *, may_postpone: bool = True) -> int:
     """When the first commit begins, on a simulated clock. `writes` has the buckets that change at each millisecond."""
     now_ms = 0
     timers: dict[int, Callable[[], None]] = {}
@@ -103,7 +103,7 @@ def first_commit_ms(folder: Path, writes: dict[int, list[bytes]], *, may_postpon
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(loop, "time", lambda: now_ms / 1000)
             patch.setattr(loop, "call_later", call_later)
-            w = World(folder, interval_s=0.1, operations_max=10_000)
+            w = World(directory, interval_s=0.1, operations_max=10_000)
             w.backend.create_bucket(b"members")
             w.backend.commit()
             w.commits.may_postpone = lambda: may_postpone

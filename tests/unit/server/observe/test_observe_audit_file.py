@@ -24,7 +24,7 @@ def errors(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 def test_lines_are_written_in_order_and_none_is_left_behind(tmp_path: Path) -> None:
-    path = tmp_path / "new folder" / "audit.log"
+    path = tmp_path / "new directory" / "audit.log"
     file = AuditFile(str(path), Rotation())
     for number in range(1000):
         file.write(entry(2 * number) + entry(2 * number + 1), 2)

@@ -28,9 +28,9 @@ def split(batches: Iterator[tuple[bytes, int, tuple[int, ...], tuple[int, ...]]]
     return items
 
 
-def filled(folder: Path) -> tuple[Backend, int]:
+def filled(directory: Path) -> tuple[Backend, int]:
     """A backend with a few leaves, and the page of the second."""
-    backend = Backend.open(RealDisk(), str(folder / "db"), sync=False)
+    backend = Backend.open(RealDisk(), str(directory / "db"), sync=False)
     backend.create_bucket(KEY)
     for number in range(100):
         backend.put(KEY, b"%04d" % number, bytes([number]) * (number * 7 % 300))
@@ -39,8 +39,8 @@ def filled(folder: Path) -> tuple[Backend, int]:
     return backend, leaf_ids(backend.database.view, KEY)[1]
 
 
-def change(folder: Path, page_id: int, place: int, data: bytes) -> None:
-    with open(folder / "db", "r+b") as file:
+def change(directory: Path, page_id: int, place: int, data: bytes) -> None:
+    with open(directory / "db", "r+b") as file:
         file.seek(page_id * PAGE + place)
         file.write(data)
 

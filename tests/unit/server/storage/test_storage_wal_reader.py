@@ -22,10 +22,10 @@ def entries(term: int, first: int, last: int) -> list[Entry]:
 
 
 class Log:
-    def __init__(self, folder: Path) -> None:
-        self.wal = Wal.create(RealDisk(), str(folder), b"metadata", WalOptions(sync=NO_SYNC, segment_bytes=2048))
+    def __init__(self, directory: Path) -> None:
+        self.wal = Wal.create(RealDisk(), str(directory), b"metadata", WalOptions(sync=NO_SYNC, segment_bytes=2048))
         self.memory = MemoryLog()
-        self.reader = EntryReader(RealDisk(), str(folder), self.memory.term)
+        self.reader = EntryReader(RealDisk(), str(directory), self.memory.term)
         self.memory.read_evicted = self.reader.read
 
     def append(self, batch: list[Entry]) -> None:

@@ -13,9 +13,9 @@ from types import SimpleNamespace
 import pyrage
 import pytest
 
+from balsad.balsadm.backup.catalog.queued import QUEUED
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.outbox import QUEUED
 from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.targets import open_target
@@ -317,7 +317,7 @@ def test_an_error_is_retried_and_not_taken_for_a_takeover(
 
 
 @pytest.mark.parametrize(
-    "kind", ["folder", pytest.param("s3", marks=pytest.mark.long), pytest.param("sftp", marks=pytest.mark.long)]
+    "kind", ["directory", pytest.param("s3", marks=pytest.mark.long), pytest.param("sftp", marks=pytest.mark.long)]
 )
 def test_changed_recipients_apply_to_the_next_segment(etcd: Member, tmp_path: Path, kind: str) -> None:
     identity, recipients = pyrage.x25519.Identity.generate(), []

@@ -17,20 +17,20 @@ from balsad.balsadm.operations.member_data.archives import pack
 M1 = MemberHost(name="m1", peer_urls=("http://127.0.0.1:2380",))
 
 
-def script_of(folder: Path, flags: str = "", user: str = "") -> str:
+def script_of(directory: Path, flags: str = "", user: str = "") -> str:
     """Write m1.sh for a host whose unit has these flags; returns the PATH to run it with.
 
     tests/e2e/operator/on_host has the cases that depend on real systemd.
     """
-    command = f"/usr/bin/etcd --initial-advertise-peer-urls={M1.peer_urls[0]} {flags.format(folder)}"
+    command = f"/usr/bin/etcd --initial-advertise-peer-urls={M1.peer_urls[0]} {flags.format(directory)}"
     report = f"ExecStart={{ path=/usr/bin/etcd ; argv[]={command} ; ignore_errors=no }}" if flags else ""
     cases = f"*ExecStart*) echo '{report}' ;; *User*) echo User={user} ;; is-active*) echo inactive ;;"
-    tools = folder / "bin"
+    tools = directory / "bin"
     tools.mkdir()
-    (tools / "systemctl").write_text(f'#!/bin/sh\necho $@ >> {folder}/systemctl.log\ncase "$*" in {cases} esac\n')
+    (tools / "systemctl").write_text(f'#!/bin/sh\necho $@ >> {directory}/systemctl.log\ncase "$*" in {cases} esac\n')
     (tools / "systemctl").chmod(0o755)
-    text = script(M1, "now").replace("/etc/kubernetes/", f"{folder}/").replace("/run/balsadm", f"{folder}/run")
-    (folder / "m1.sh").write_text(text.replace("-x kubelet", "-x no-kubelet"))
+    text = script(M1, "now").replace("/etc/kubernetes/", f"{directory}/").replace("/run/balsadm", f"{directory}/run")
+    (directory / "m1.sh").write_text(text.replace("-x kubelet", "-x no-kubelet"))
     return f"{tools}:/usr/bin:/bin"
 
 
@@ -185,13 +185,13 @@ def test_a_host_needs_no_more_than_busybox(tmp_path: Path) -> None:
     assert (tmp_path / "data" / "member.now" / "snap" / "db").read_text() == "old"
 
 
-def run_script(folder: Path, path: str, *verbs: str) -> subprocess.CompletedProcess[str]:
+def run_script(directory: Path, path: str, *verbs: str) -> subprocess.CompletedProcess[str]:
     """Run the script with new data that has a log, until a verb fails."""
-    (folder / "made" / "member" / "wal").mkdir(parents=True)
-    (folder / "made" / "member" / "wal" / "new").touch()
-    pack(str(folder / "made"), str(folder / "m1.tar.gz"))
+    (directory / "made" / "member" / "wal").mkdir(parents=True)
+    (directory / "made" / "member" / "wal" / "new").touch()
+    pack(str(directory / "made"), str(directory / "m1.tar.gz"))
     command = " && ".join(f"sh m1.sh {verb}" for verb in verbs)
-    return subprocess.run(command, shell=True, cwd=folder, env={"PATH": path}, capture_output=True, text=True)
+    return subprocess.run(command, shell=True, cwd=directory, env={"PATH": path}, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ User=
 - name: {mount}
 mountPath: {mount}
 hostPath:
-path: {folder}
+path: {directory}
 """
 
 
@@ -243,7 +243,7 @@ def test_the_container_of_the_member_is_found(mount: str, tmp_path: Path) -> Non
     path = script_of(tmp_path, "")
     for id, url in (("a1", "http://127.0.0.1:2382"), ("b2", M1.peer_urls[0])):
         (tmp_path / f"volume {id}" / "data" / "member").mkdir(parents=True)
-        (tmp_path / id).write_text(CONTAINER.format(url=url, mount=mount, folder=tmp_path / f"volume {id}"))
+        (tmp_path / id).write_text(CONTAINER.format(url=url, mount=mount, directory=tmp_path / f"volume {id}"))
     for runtime in ("docker", "podman"):
         cases = f'ps) echo a1; echo b2 ;; inspect) cat "{tmp_path}/$4" ;; *) echo "$@" >> {tmp_path}/asked ;;'
         (tmp_path / "bin" / runtime).write_text(f"#!/bin/sh\ncase $1 in {cases} esac\n")

@@ -40,9 +40,9 @@ RELEASED = {  # by 0.1.0
 }
 
 
-def journal(folder: Path, facts: dict[str, object]) -> Journal:
+def journal(directory: Path, facts: dict[str, object]) -> Journal:
     """One that was written and is read again."""
-    path = folder / "20261218-153100-prod"
+    path = directory / "20261218-153100-prod"
     path.mkdir()
     (path / "journal.jsonl").write_text(json.dumps({"at": 1, "step": "plan", "state": "done", "facts": facts}) + "\n")
     return Journal(str(path)).read()
