@@ -43,7 +43,7 @@ def say_backups(context: Context, began: float) -> None:
     # A guard records no ID if its cluster file has none. The newest timeline then shows which cluster it backs up.
     stored_id = next((own.timeline.cluster_id for own in reversed(catalog.timelines) if cluster.name in own.names), "")
     if guard and (is_here or guard.time > began) and not guard.error and (guard.cluster_id or stored_id) == cluster_id:
-        output.say("recover.backups-work", host=guard.host)
+        output.say("recover.backups-work-here" if is_here else "recover.backups-work", host=guard.host)
     elif jobs and not any(job_findings(cluster)):
         advise_status("recover.backups-installed", unit=jobs[0].unit)
     elif guard:

@@ -21,6 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.backups-interrupted": "The guard on {host} has not resumed the backups yet. To check: {command}",
     "recover.backups-installed": "{unit} runs the backups. To check that they have resumed: {command}",
     "recover.backups-work": "Backups continue: the guard on {host} is active.",
+    "recover.backups-work-here": "Backups continue: this machine's backup service (the guard) is active.",
     "recover.backups-unread": "The backups could not be checked ({reason}). To check them: {command}",
     "recover.backups-unknown": "This machine knows of no running backups. See `balsadm protect --help`.",
     "recover.same-for": "{sentence} The same applies to {members}.",

@@ -194,7 +194,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.stop-member": "stop {member} on {host}",
     "step.exchange": "remove {member} from the cluster and add it again; its flags do not change",
     "step.make-data": "create an empty data directory with its new ID",
-    "step.place-data": "move the data in {path} aside, and start {member} on the new data",
+    "step.place-data": "move any data in {path} aside, and start {member} on the new data",
     "step.compare": "wait until {member} has the data of the leader, and compare their keys",
     "help.recover data": "Salvage a damaged database or WAL when no healthy member or backup has the data",
     "example.recover data": "balsadm recover data --dry-run",

@@ -21,6 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.backups-interrupted": "{host} 上的 guard 尚未恢复备份。检查：{command}",
     "recover.backups-installed": "备份由 {unit} 执行。检查备份是否已恢复：{command}",
     "recover.backups-work": "备份仍在继续：{host} 上的 guard 正在工作。",
+    "recover.backups-work-here": "备份仍在继续：本机的备份服务（guard）正在工作。",
     "recover.backups-unread": "无法检查备份（{reason}）。检查命令：{command}",
     "recover.backups-unknown": "本机不知道有任何正在运行的备份。请参阅 `balsadm protect --help`。",
     "recover.same-for": "{sentence}{members} 的情况相同。",

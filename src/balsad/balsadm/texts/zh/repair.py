@@ -194,7 +194,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.stop-member": "停止 {host} 上的 {member}",
     "step.exchange": "从集群移除 {member} 再重新添加；其参数不变",
     "step.make-data": "生成带有其新 ID 的空数据目录",
-    "step.place-data": "移开 {path} 中的数据，用新数据启动 {member}",
+    "step.place-data": "移开 {path} 中的数据（如果有），用新数据启动 {member}",
     "step.compare": "等待 leader 把数据发送给 {member}，并比对两者的所有键",
     "help.recover data": "没有健康成员或备份可用时，抢救损坏的数据库或 WAL",
     "example.recover data": "balsadm recover data --dry-run",
