@@ -1,6 +1,6 @@
 """The full backups in a target: manifests, parts and the results of verifications.
 
-Which cluster and history a backup belongs to, and which one is the newest, is decided in `timelines`.
+Which cluster and history a backup belongs to, and which one is the newest, is decided in model.py.
 """
 
 from __future__ import annotations
@@ -36,11 +36,14 @@ if TYPE_CHECKING:
 
 VERIFIED_PREFIX: Final = "proof-"
 FAILURE: Final = "failure-"
+"""Prefixes of *verdicts*: the files beside a backup with the result of a passed or a failed restore test."""
 CHAIN_VERDICT: Final = "changes-"
+"""The prefix of a file that says whether the previous backup and the segments after it reproduce this backup."""
 CLAIMS: Final = "claims/"
 CONTENTS: Final = "contents"
 LATEST: Final = "latest"
 INCOMPLETE_AGE: Final = timedelta(days=1)
+"""The age from which the files of a backup without a manifest are removed."""
 Failures = list[tuple[str, dict[str, Any]]]
 """Findings about a backup, each an ID with its fields."""
 MANIFESTS_AT_ONCE: Final = 16
@@ -97,7 +100,10 @@ EVERYTHING: Final = Scope(is_exhaustive=True)
 
 
 class Archive:
-    """After a read, `notes` lists the manifests of other tools, and `damaged` the backups with damaged manifests."""
+    """Reads and writes the full backups of one target.
+
+    After a read, `notes` lists the manifests of other tools, and `damaged` the backups with damaged manifests.
+    """
 
     def __init__(self, target: Target, scope: Scope = RESTORABLE) -> None:
         self.target = target
@@ -192,22 +198,22 @@ class Archive:
         damaged or encrypted for another key.
         """
         manifest = backup.manifest
-        is_open = AGE not in manifest.packed or bool(identities)
-        if out is not None and not is_open:
+        can_unpack = AGE not in manifest.packed or bool(identities)
+        if out is not None and not can_unpack:
             keys = ", ".join(manifest.recipients)
             raise Problem("no-identity", code=USAGE, name=backup.name, recipients=keys)
 
         def fetch(number: int) -> bytes:
-            return self._part(backup, number, identities, unpacked=is_open)
+            return self._part(backup, number, identities, unpacked=can_unpack)
 
         whole = SnapshotDigest()
         for number, piece in enumerate(in_order(fetch, range(1, len(manifest.parts) + 1))):
-            if is_open:
+            if can_unpack:
                 whole.update(piece)
             if out is not None:
                 out.write(piece)
             progress(min(manifest.piece, manifest.file.size - number * manifest.piece))
-        if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
+        if can_unpack and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
             self._record_damage(backup, part_name(backup.name, 1))
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
         self._check_v2(backup)
@@ -337,9 +343,9 @@ class Archive:
         for file in self.damage.files - names:
             directory = file.rpartition("/")[0]
             siblings = [name for name in names if name.rpartition("/")[0] == directory]
-            is_in_backup = BACKUP_NAME.fullmatch(directory) and siblings
-            is_in_chain = file.startswith(FOLDER) and any(name < file for name in siblings)
-            if not (is_in_backup or is_in_chain):
+            explains_missing_part = BACKUP_NAME.fullmatch(directory) and siblings
+            explains_gap = file.startswith(FOLDER) and any(name < file for name in siblings)
+            if not (explains_missing_part or explains_gap):
                 self.damage.discard(file)
 
 

@@ -29,11 +29,13 @@ class Base:
     time_ms: int
     auth: AuthState | None = None
     sequence: int = 0
+    """Its number within the timeline."""
     limit: int = NO_LIMIT
     """Segments must not extend it beyond this revision: they may belong to another history."""
 
     @property
     def position(self) -> tuple[int, int, int]:
+        """The key that sorts full backups from oldest to newest."""
         return self.revision, self.sequence, self.time_ms
 
 
@@ -89,14 +91,14 @@ def following(segments: Iterable[Segment], revision: int) -> list[Segment]:
 def gaps(segments: Iterable[Segment], first: int, last: int) -> list[Gap]:
     """The revisions from `first` to `last` that no segment contains."""
     missing = []
-    at = first
+    uncovered_from = first
     for segment in sorted(segments):
         if segment.first > last:
             break
-        if segment.first > at:
-            missing.append(Gap(at, segment.first - 1))
-        at = max(at, segment.last + 1)
-    return [*missing, Gap(at, last)] if at <= last else missing
+        if segment.first > uncovered_from:
+            missing.append(Gap(uncovered_from, segment.first - 1))
+        uncovered_from = max(uncovered_from, segment.last + 1)
+    return [*missing, Gap(uncovered_from, last)] if uncovered_from <= last else missing
 
 
 def extend(base: Base, segments: Sequence[Segment], up_to: int = NO_LIMIT) -> Chain:

@@ -21,6 +21,8 @@ _TIMELINES_COMPARED: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class NewHistory:
+    """The present state of a cluster that does not continue its timeline."""
+
     revision: int
     is_compacted: bool
     read_digests: Callable[[int, int], Mapping[int, str]]
@@ -30,7 +32,7 @@ class NewHistory:
 def classify_break(
     why: Break, new: NewHistory, history: ClusterHistory, target: Target, identities: Sequence[Any]
 ) -> Break:
-    """`why`, or a reset. Raises Problem."""
+    """Return a `Reason.RESET` break if the cluster has lost its data; otherwise `why`, unchanged. Raises Problem."""
     if why.reason not in DIVERGED or why.fork_revision or history.current is None:
         return why
     timelines = () if new.is_compacted else history.timelines[-_TIMELINES_COMPARED:]
@@ -50,6 +52,7 @@ def _contains(new: NewHistory, anchor: Anchor) -> bool:
 
 
 def _oldest_anchor(target: Target, stored: StoredTimeline, identities: Sequence[Any]) -> Anchor | None:
+    """The digests of the earliest events that the target has of a timeline; None if none can be read."""
     anchors = [stored.start_anchor, *(backup.manifest.anchor for backup in stored.backups if backup.is_usable)]
     for segment in stored.usable_segments[:1]:
         with suppress(*UNREADABLE):

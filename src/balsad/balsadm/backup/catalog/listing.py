@@ -37,7 +37,9 @@ _REAL_SEGMENTS: Final = 2
 """The newest segments are left out of a summary, because they are read."""
 _HOUR_MS: Final = 3_600_000
 _MARGIN_SEGMENTS: Final = 100
+"""A listing resumes this many segments of average length before the first revision that is needed."""
 _WIDENING: Final = 64
+"""The factor by which that margin grows whenever it was too small."""
 _END: Final = "~"
 """It sorts after every name that balsadm writes."""
 _SEGMENT: Final = re.compile(r"changes/([^/]+)/\d{19}-[^/]+")
@@ -60,6 +62,8 @@ def list_needed(archive: Archive) -> list[Item]:
 
 
 class _Listing:
+    """One pass over a target. A directory's *floor* is the revision of the oldest full backup that the reader needs."""
+
     def __init__(self, archive: Archive) -> None:
         self.starts: dict[str, int] = {}
         """By directory: the revision at which the listing of segments was resumed."""
@@ -89,6 +93,7 @@ class _Listing:
         return None
 
     def _skip(self, name: str) -> str:
+        """The name after which to resume when a page ends with `name`; empty if nothing can be skipped."""
         if match := _NEWEST_FIRST.fullmatch(name):
             return match[1] + _END
         if match := _SEGMENT.fullmatch(name):
@@ -103,13 +108,15 @@ class _Listing:
         return ""
 
     def _skip_segments(self, directory: str) -> str:
+        """Like `_skip`, for a page that ends among segments. It also drops or summarizes those that were listed."""
         prefix, listed = f"{FOLDER}{directory}/", self._segments(directory)
         if directory in self.starts or not listed:
             return ""
         base = self._oldest_needed(own for own in self._bases() if _directory_of(own) == directory)
         floor, last = base.revision if base else 0, listed[-1]
         summary, start = self._summary(directory) if self._scope.accepts_summary else ([], 0)
-        if start > last.first and summary[0].first <= max(floor + 1, last.first) and start > floor:
+        summary_ends_later = start > last.first and start > floor
+        if summary_ends_later and summary[0].first <= max(floor + 1, last.first):
             early = [segment for segment in listed if segment.first < summary[0].first]
             self._replace_segments(directory, [own for own in (*early, *summary) if own.last >= floor])
         elif base is None and last.time_ms < self._horizon_ms:
@@ -125,7 +132,10 @@ class _Listing:
         return f"{prefix}{start:019}"
 
     def _reach_back(self, directory: str, floor: int) -> None:
-        """A name shows where a segment begins, so one with very many revisions may have been skipped."""
+        """List earlier segments until one begins early enough to continue `floor`.
+
+        A name shows where a segment begins, so one with very many revisions may have been skipped.
+        """
         prefix, end = f"{FOLDER}{directory}/", self.starts[directory]
         while end > 0 and all(segment.first > floor + 1 for segment in self._segments(directory)):
             start = max(0, floor - _WIDENING * (floor - end + 1))
@@ -144,6 +154,7 @@ class _Listing:
         return self._manifests
 
     def _oldest_needed(self, manifests: Iterable[Manifest]) -> Manifest | None:
+        """The last backup before the reader's window of time, or else the oldest one."""
         ordered = sorted(manifests, key=lambda manifest: manifest.revision)
         before = [manifest for manifest in ordered if manifest.time_ms <= self._horizon_ms]
         return next(iter(before[-1:] or ordered), None)
@@ -188,9 +199,9 @@ def lacks_summary(archive: Archive, directory: str, segments: Sequence[Segment])
 
 
 def save_summary(target: Target, directory: str, segments: Sequence[Segment]) -> None:
-    """`segments` are in order, and may come from an earlier summary."""
+    """Store a summary of all but the newest segments. `segments` are in order, and may come from an earlier summary."""
     start = segments[-_REAL_SEGMENTS].first
-    rows: list[list[int]] = []
+    rows: list[list[int]] = []  # each is [first, last, time_ms]
     for segment in takewhile(lambda segment: segment.first < start, segments):
         if rows and segment.first <= rows[-1][1] + 1 and segment.time_ms // _HOUR_MS == rows[-1][2] // _HOUR_MS:
             rows[-1][1:] = max(rows[-1][1:], [segment.last, segment.time_ms])

@@ -35,10 +35,13 @@ class MetadataCache:
     def __init__(self, target: Target) -> None:
         self._target = target
         self._listed: dict[str, str] = {}
+        """The ETag of each file in the last listing."""
         self._files: dict[tuple[str, str], bytes] = {}
         """By name and ETag."""
         self._saved: set[tuple[str, str]] = set()
+        """The keys of `_files` that the stored cache has."""
         self._names: list[str] = []
+        """The cache files in the target, oldest first."""
 
     def refresh(self, items: Sequence[Item], *, is_partial: bool = False) -> None:
         """Take in a listing of the target, or its first part. Raises Problem."""

@@ -1,4 +1,12 @@
-"""The catalog: all timelines of a target with their backups and segments, as plain values."""
+"""The catalog: all timelines of a target with their backups and segments, as plain values. store.py reads it.
+
+    Catalog           everything in one target
+    ClusterHistory    the timelines of one cluster
+    StoredTimeline    one *timeline*: an unbroken history of a cluster, with its full backups and segments
+
+A *segment* has the changes of a range of revisions. An *observation* records the cluster's revision and users at one
+time. A backup is *continuous* if it was proved to continue the data that its timeline had before.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +23,9 @@ from balsad.balsadm.backup.formats.segment import Segment
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline, legacy_id, record_file
 from balsad.balsadm.backup.formats.times import CLOCK_TOLERANCE_MS
 from balsad.balsadm.base.problem import USAGE, Problem
+
+_UNNAMED = "\0"
+"""The prefix of the key that groups the timelines of a cluster without a name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,20 +66,24 @@ class StoredTimeline:
     damaged_files: tuple[str, ...] = ()
     """All its files that are recorded as damaged."""
     mark: int = 0
+    """The high-water mark of its segment directory; 0 if there is none."""
     entries: tuple[BackupEntry, ...] = ()
     changes_entry: int = 0
     """The next backup's sequence number when an archiver last began to store segments; 0 if none is recorded."""
     adopted_name: str = ""
     """The cluster name under which an archiver continued this timeline, if it had none."""
     start_anchor: Anchor | None = None
+    """The digests of the last revisions when the timeline was started; None without its record."""
     distrusted: Mapping[str, Gap] = field(default_factory=dict)
     """By backup name: the revisions before it whose segments did not reproduce it."""
     is_directory_shared: bool = False
     """Several clusters with this ID were stored without timelines: their segments cannot be told apart."""
     is_record_missing: bool = False
+    """Its file `timelines/NUMBER.json` is gone, so it is known only from manifests."""
     observations: tuple[Observation, ...] = ()
-    """By those who had proved that the cluster continues this timeline."""
+    """Only a process that has proved that the cluster continues this timeline records them."""
     delays: tuple[Delay, ...] = ()
+    """The periods whose changes have no exact times."""
 
     @property
     def label(self) -> str:
@@ -131,12 +146,12 @@ class StoredTimeline:
         """What each full backup saw, usable or not. Within a revision, their sequence overrules their clocks."""
         manifests = [backup.manifest for backup in reversed(self.backups) if not backup.manifest.member.behind]
         backups: list[Manifest | BackupEntry] = [*manifests, *self.lost_backups]
-        seen: dict[str, Observation] = {}
+        observations: dict[str, Observation] = {}
         times_ms: dict[int, int] = {}
         for backup in sorted(backups, key=lambda backup: backup.sequence):
             times_ms[backup.revision] = max(times_ms.get(backup.revision, 0), backup.observation.time_ms)
-            seen[backup.name] = replace(backup.observation, time_ms=times_ms[backup.revision])
-        return seen
+            observations[backup.name] = replace(backup.observation, time_ms=times_ms[backup.revision])
+        return observations
 
     @cached_property
     def all_observations(self) -> list[Observation]:
@@ -293,7 +308,7 @@ class Catalog:
 
     def clusters(self) -> list[ClusterHistory]:
         """The timelines by cluster. A timeline without a name belongs to the cluster of its parent or child."""
-        roots: dict[str, str] = {}
+        roots: dict[str, str] = {}  # by timeline ID: the ID of its oldest ancestor
         for stored in self.timelines:
             roots[stored.timeline.id] = roots.get(stored.timeline.parent, stored.timeline.id)
         root_names = {
@@ -302,9 +317,9 @@ class Catalog:
         groups: dict[str, list[StoredTimeline]] = {}
         for stored in self.timelines:
             root = roots[stored.timeline.id]
-            groups.setdefault(min(stored.names, default=root_names.get(root, f"\0{root}")), []).append(stored)
+            groups.setdefault(min(stored.names, default=root_names.get(root, _UNNAMED + root)), []).append(stored)
         return [
-            self._history(group[-1].timeline.cluster_id if key.startswith("\0") else key, group)
+            self._history(group[-1].timeline.cluster_id if key.startswith(_UNNAMED) else key, group)
             for key, group in groups.items()
         ]
 
@@ -358,9 +373,11 @@ class Catalog:
             first, last = timelines[0].timeline if timelines else None, former.timelines[-1].timeline
             if not names or names & taken or (first is not None and first.sequence <= last.sequence):
                 continue
-            same = first or cluster
-            is_same = same.cluster_id == last.cluster_id and not set(same.addresses).isdisjoint(last.addresses)
-            if is_same or (first is not None and first.parent == last.id):
+            successor = first or cluster
+            has_same_identity = successor.cluster_id == last.cluster_id and not set(successor.addresses).isdisjoint(
+                last.addresses
+            )
+            if has_same_identity or (first is not None and first.parent == last.id):
                 timelines[:0] = former.timelines
         return replace(history, timelines=tuple(timelines))
 
@@ -403,20 +420,20 @@ def assign_backups(
         backup.manifest.timeline.id: backup.manifest.timeline for backup in backups if backup.manifest.timeline
     }
     timelines |= {record.id: record for record in records}
-    members: dict[str, list[Backup]] = {}
+    backups_by_timeline: dict[str, list[Backup]] = {}
     for backup in backups:
         timeline = backup.manifest.timeline or _timeline_of_legacy(backup, timelines.values(), directories)
         timelines.setdefault(timeline.id, timeline)
-        members.setdefault(timeline.id, []).append(backup)
+        backups_by_timeline.setdefault(timeline.id, []).append(backup)
     stored = []
     for timeline in sorted(timelines.values(), key=lambda timeline: (timeline.sequence, timeline.started_ms)):
-        users = [other for other in timelines.values() if other.directory == timeline.directory]
-        owners = [other for other in users if other.cluster] or users
+        sharing_directory = [other for other in timelines.values() if other.directory == timeline.directory]
+        owners = [other for other in sharing_directory if other.cluster] or sharing_directory
         directory = directories.get(timeline.directory) if timeline in owners else None
         stored.append(
             StoredTimeline(
                 timeline=timeline,
-                backups=tuple(sorted(members.get(timeline.id, ()), key=_position, reverse=True)),
+                backups=tuple(sorted(backups_by_timeline.get(timeline.id, ()), key=_position, reverse=True)),
                 segments=directory.segments if directory else (),
                 mark=directory.mark if directory else 0,
                 is_directory_shared=len(owners) > 1,

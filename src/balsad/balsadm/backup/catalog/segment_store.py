@@ -1,9 +1,13 @@
-"""The segment directory of one timeline in a target.
+"""The segment directory of one timeline in a target: archivers write it, and restores read it.
 
 changes/DIRECTORY/FIRST-LAST-TIME      a segment
 changes/DIRECTORY/marks/REVISION       the high-water mark: the anchor of the last stored revision
 changes/DIRECTORY/followers/NUMBER...  the election of the active archiver; see leadership.py
 changes/DIRECTORY/pulses/NUMBER-COUNT  its progress, under names that a standby can guess; both numbers descend
+
+A *turn* is the period in which one archiver is active; NUMBER counts the turns. A *runner* is an archiver's name,
+`HOST:RANDOM`. The active archiver sends two signs of life: frequent *pulses*, which a standby reads without a listing,
+and rare *heartbeats*, which are empty files beside its election file.
 """
 
 from __future__ import annotations
@@ -79,14 +83,17 @@ class ReplacedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """What an archiver says about itself when it is elected. All fields but `runner` and `at` may be absent."""
+    """The contents of an election file: the elected archiver's settings. All but `runner` and `at` may be absent."""
 
     runner: str = ""
     at: str = ""
+    """The time of the election."""
     segment_s: float = 0.0
+    """How often it stores a segment."""
     pulse_s: float = 0.0
     """The longest time between two pulses while it sees its cluster; 0 if it sends none."""
     recipients: Sequence[str] | None = None
+    """The public keys for which it encrypts; None if it did not record them."""
 
 
 _UNKNOWN: Final = Candidate()
@@ -111,7 +118,7 @@ class Election:
 
 
 class ChangeStore:
-    """All methods raise Problem if the target fails.
+    """Reads and writes one segment directory. All methods raise Problem if the target fails.
 
     `entry` names a file outside the directory. It is created with the first mark, and reveals the directory's loss.
     `records` is the prefix of the timeline's observations. No mark before `mark` is listed.
@@ -275,17 +282,17 @@ class ChangeStore:
         stored = max(marks or [segment.last for segment in self.segments()], default=0)
         files = [item.name.rpartition("/")[2] for item in self.target.list(self.prefix + _ELECTION)]
         number = max((int(name[:8]) for name in files if name[:8].isdecimal()), default=0)
-        own = [name for name in files if name.startswith(f"{number:08}")]
-        has_ended = not number or any(name.endswith(_ENDED) for name in own)
-        heartbeats = _numbers_after(_HEARTBEAT, own)
+        current_files = [name for name in files if name.startswith(f"{number:08}")]
+        has_ended = not number or any(name.endswith(_ENDED) for name in current_files)
+        heartbeats = _numbers_after(_HEARTBEAT, current_files)
         # A target that refuses deletes has several, and the archiver has stopped sending them.
         heartbeat = heartbeats[0] if len(heartbeats) == 1 else 0
-        stored = max([stored, *(first - 1 for first in _numbers_after(_FROM, own))])
+        stored = max([stored, *(first - 1 for first in _numbers_after(_FROM, current_files))])
         candidate = self._candidate(number) if number else _UNKNOWN
         return Election(number, "" if has_ended else candidate.runner, stored, heartbeat, candidate)
 
     def has_ended(self, turn: Election) -> bool:
-        """Unlike `turn`, this and `has_successor` list nothing."""
+        """Whether a turn's archiver has resigned. Unlike `turn`, this and `has_successor` list nothing."""
         return read_record(self.target, self._election_name(turn.number) + _ENDED) is not None
 
     def has_successor(self, turn: Election) -> bool:
@@ -305,7 +312,7 @@ class ChangeStore:
         return True
 
     def check_elected(self) -> None:
-        """Before a write of the active archiver. Raises ReplacedError."""
+        """Before a write, raise ReplacedError if this archiver's turn is over. It rewrites a lost election file."""
         if not self._own_election:
             return
         name = self._election_name(self._own_election)
@@ -379,6 +386,7 @@ class Pulses:
         self._count = 0
 
     def send(self, stored: int) -> None:
+        """Write the next pulse, and now and then delete old ones. `stored` is the last stored revision."""
         self._target.put_new(self._name(self._count + 1), str(stored).encode())
         self._count += 1
         if self._count % PULSES_KEPT == 1:

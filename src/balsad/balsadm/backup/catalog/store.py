@@ -64,43 +64,28 @@ def load_catalog(archive: Archive) -> Catalog:
     archive.damaged = []
     items = list_needed(archive)
     entries = _entries(items)
-    backups = archive.read_backups(items)
-    # A listing is not atomic: it may show the entry of a new backup and miss its directory.
-    listed = {backup.name for backup in backups} | set(archive.damaged)
-    for name in {entry.name for own in entries.values() for entry in own[-_NEW_BACKUPS_MAX:]} - listed:
-        backups += [backup for backup in archive.read_backups(target.list(f"{name}/")) if backup.name == name]
-    numbers = [int(match[1]) for item in items if (match := _RECORD.fullmatch(item.name))]
-    read = in_order(lambda number: _read_record(archive, number), numbers, MANIFESTS_AT_ONCE)
+    backups = _read_backups(archive, items, entries)
+    record_numbers = [int(match[1]) for item in items if (match := _RECORD.fullmatch(item.name))]
+    read = in_order(lambda number: _read_record(archive, number), record_numbers, MANIFESTS_AT_ONCE)
     records = [record for record in read if record is not None]
     anchors = {timeline.id: anchor for timeline, anchor in records}
     changes_entries = dict(
         sorted((match[1], int(match[2])) for item in items if (match := _CHANGES_ENTRY.fullmatch(item.name)))
     )
     adopted = {match[1]: bytes.fromhex(match[2]) for item in items if (match := _NAME_ENTRY.fullmatch(item.name))}
-    listed_directories = _directories(items)
-    for timeline, _ in records:
-        # The first mark may be new, too.
-        has_mark = listed_directories.get(timeline.directory, SegmentDirectory()).mark
-        if timeline.id in changes_entries and not has_mark and timeline.directory not in archive.skipped:
-            listed_directories |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
-    parents = {timeline.parent for timeline, _ in records}
-    ended = {timeline.directory for timeline, _ in records if timeline.id in parents}
-    directories = {
-        name: directory if name in ended and not directory.segments else _settled(archive, name, directory)
-        for name, directory in listed_directories.items()
-    }
+    directories = _read_directories(archive, items, [timeline for timeline, _ in records], set(changes_entries))
     distrusted = _distrusted(archive, backups)
-    recorded, names = _records(items), {backup.name for backup in backups}
+    observed, backup_names = _records(items), {backup.name for backup in backups}
     timelines = tuple(
         replace(
             stored,
             entries=tuple(
-                entry if entry.name in names else _read_entry(archive, stored.timeline.id, entry)
+                entry if entry.name in backup_names else _read_entry(archive, stored.timeline.id, entry)
                 for entry in entries.get(stored.timeline.id, ())
             ),
-            is_record_missing=stored.timeline.sequence not in (0, *numbers),
-            observations=tuple(seen for seen in recorded[stored.timeline.id] if isinstance(seen, Observation)),
-            delays=tuple(delay for delay in recorded[stored.timeline.id] if isinstance(delay, Delay)),
+            is_record_missing=stored.timeline.sequence not in (0, *record_numbers),
+            observations=tuple(seen for seen in observed[stored.timeline.id] if isinstance(seen, Observation)),
+            delays=tuple(delay for delay in observed[stored.timeline.id] if isinstance(delay, Delay)),
             changes_entry=changes_entries.get(stored.timeline.id, 0),
             adopted_name=adopted.get(stored.timeline.id, b"").decode(errors="replace"),
             start_anchor=anchors.get(stored.timeline.id),
@@ -108,16 +93,44 @@ def load_catalog(archive: Archive) -> Catalog:
         )
         for stored in assign_backups((timeline for timeline, _ in records), backups, directories)
     )
-    known = {stored.timeline.sequence for stored in timelines}
+    known_sequences = {stored.timeline.sequence for stored in timelines}
     assigned = {entry.name for stored in timelines for entry in stored.entries}
     return Catalog(
         url=target.url,
         timelines=tuple(_with_damage(archive, stored) for stored in timelines),
-        next_sequence=max([0, *numbers, *known]) + 1,
+        next_sequence=max([0, *record_numbers, *known_sequences]) + 1,
         directories=frozenset({*directories, *(stored.timeline.directory for stored in timelines)}),
         unassigned_manifests=tuple(sorted(set(archive.damaged) - assigned)),
-        damaged_records=tuple(number for number in numbers if number not in known),
+        damaged_records=tuple(number for number in record_numbers if number not in known_sequences),
     )
+
+
+def _read_backups(archive: Archive, items: Sequence[Item], entries: dict[str, list[BackupEntry]]) -> list[Backup]:
+    """The full backups in a listing, and those that were completed while it was made."""
+    backups = archive.read_backups(items)
+    # A listing is not atomic: it may show the entry of a new backup and miss its directory.
+    listed = {backup.name for backup in backups} | set(archive.damaged)
+    for name in {entry.name for own in entries.values() for entry in own[-_NEW_BACKUPS_MAX:]} - listed:
+        backups += [backup for backup in archive.read_backups(archive.target.list(f"{name}/")) if backup.name == name]
+    return backups
+
+
+def _read_directories(
+    archive: Archive, items: Sequence[Item], timelines: Sequence[Timeline], ids_with_changes: set[str]
+) -> dict[str, SegmentDirectory]:
+    """The segment directories in a listing, by name. Those that seem to lack a mark or segments are listed again."""
+    listed_directories = _directories(items)
+    for timeline in timelines:
+        # The first mark may have been written during the listing.
+        has_mark = listed_directories.get(timeline.directory, SegmentDirectory()).mark
+        if timeline.id in ids_with_changes and not has_mark and timeline.directory not in archive.skipped:
+            listed_directories |= _directories(archive.target.list(f"{FOLDER}{timeline.directory}/"))
+    parents = {timeline.parent for timeline in timelines}
+    ended = {timeline.directory for timeline in timelines if timeline.id in parents}
+    return {
+        name: directory if name in ended and not directory.segments else _settled(archive, name, directory)
+        for name, directory in listed_directories.items()
+    }
 
 
 def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
@@ -158,6 +171,7 @@ def _read_record(archive: Archive, sequence: int) -> tuple[Timeline, Anchor] | N
 
 
 def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
+    """By timeline ID: its entries for full backups."""
     entries: dict[str, list[BackupEntry]] = {}
     for item in items:
         if match := _ENTRY.fullmatch(item.name):
@@ -176,7 +190,7 @@ def _read_entry(archive: Archive, timeline_id: str, entry: BackupEntry) -> Backu
 
 
 def _records(items: Iterable[Item]) -> defaultdict[str, list[Record]]:
-    """By timeline ID."""
+    """By timeline ID: its observations and delays."""
     records: defaultdict[str, list[Record]] = defaultdict(list)
     for item in items:
         timeline_id, _, name = item.name.removeprefix(TIMELINES).partition("/")

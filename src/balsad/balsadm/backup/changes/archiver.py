@@ -5,6 +5,10 @@
           '-------------------- start a new timeline <-------------------'-----------------'
 
 It runs in its own thread (`start`, `stop`) or in the caller's (`run`). Errors are reported as events and retried.
+
+A *timeline* is one unbroken history of a cluster. An *anchor* has digests of the last stored revisions: the cluster
+proves continuity by supplying the same events, and a `Break` says why it did not. Several hosts may run an archiver;
+the one whose *turn* it is writes, and the others are standbys. A *runner* is an archiver's name in that election.
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore, 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.outbox import Outbox, remove_unmerged
+from balsad.balsadm.backup.changes.outbox import DISCARD_QUEUED, Outbox, remove_unmerged
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.standby import IDLE_POLLS, Standby, StandbyDecision
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
@@ -77,13 +81,17 @@ class _Attempt:
     loop: SmallLoop
     client: Client
     member: Client
+    """`client`, restricted to the one endpoint that was chosen."""
     cluster: ClusterIdentity
     catalog: Catalog
     history: ClusterHistory
 
 
 class Archiver:
-    """`connect` creates a client on a loop; it is called again after each error, and may raise Problem."""
+    """Continuous backup of one cluster to one target.
+
+    `connect` creates a client on a loop; it is called again after each error, and may raise Problem.
+    """
 
     def __init__(
         self,
@@ -253,6 +261,7 @@ class Archiver:
         )
 
     def _archive_timeline(self, attempt: _Attempt) -> None:
+        """Win the election for the current timeline and extend it, or start a new one if the cluster has left it."""
         current = attempt.history.current
         if current is None:
             self._start_timeline(attempt, Break(Reason.FIRST))
@@ -289,6 +298,7 @@ class Archiver:
             self._emit(events.TimelineStarted(timeline.label, timeline.reason, previous, *revisions))
 
     def _start_timeline(self, attempt: _Attempt, why: Break) -> bool:
+        """Record a new timeline. Returns False if it had to wait first, or if another writer was faster."""
         # Two clusters under one name would otherwise start timelines and full backups without end.
         elapsed_s = time.monotonic() - self._timeline_started_s
         if elapsed_s < self._timeline_pause_s:
@@ -330,7 +340,7 @@ class Archiver:
                 is_own = store.turn().runner in self._own_runners
                 outbox = Outbox(directory, store, self._options, lambda _: None)
                 # Not from a later full backup: only the segments that overlap it show whether it has their history.
-                has_changed |= bool(outbox.open(stored.segments_end if is_own else -1))
+                has_changed |= bool(outbox.open(stored.segments_end if is_own else DISCARD_QUEUED))
                 outbox.close()
                 outbox.send()
                 if outbox.error is not None:
@@ -363,8 +373,10 @@ class Archiver:
 
     def _may_compete(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
         """Raises Problem if the timeline is another cluster's. Returns False if the catalog must be read again."""
-        if self._second_cluster is not None and self._second_cluster[0] == current.timeline.id:
-            raise self._second_cluster[1]
+        if self._second_cluster is not None:
+            timeline_id, known_problem = self._second_cluster
+            if timeline_id == current.timeline.id:
+                raise known_problem
         newest = timelines.newest_anchor(store, current)
         why = attempt.loop.run(find_break(attempt.member, current, newest, None, self._timings.request_s))
         if why is None or why.reason not in DIVERGED:
@@ -379,7 +391,10 @@ class Archiver:
         return not (self._stop.is_set() or timelines.has_newer_timeline(target, attempt.catalog))
 
     def _win_election(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
-        """Returns False if the archiver must stop, or must read the catalog again first."""
+        """Become the active archiver, after standing by if there is another.
+
+        Returns False if the archiver must stop, or must read the catalog again first.
+        """
         turn = store.turn()
         if not self._may_replace(turn):
             self.is_standby, self._break, self._new_anchor = True, None, None
@@ -407,7 +422,7 @@ class Archiver:
         return turn.runner in self._own_runners or self._has_replaced_key(turn)
 
     def _has_replaced_key(self, turn: Election) -> bool:
-        """Raises Problem if this archiver's own policy is outdated."""
+        """Whether a turn's archiver encrypts for a replaced key. Raises Problem if our own policy is outdated."""
         return self._options.check_policy().is_replaced_key(turn.candidate.recipients) and bool(turn.number)
 
     def _wait_for_takeover(self, attempt: _Attempt, standby: Standby, current: StoredTimeline) -> bool:
@@ -436,7 +451,7 @@ class Archiver:
             self._emit(event)
 
         outbox = Outbox(self._outbox_directory(timeline), store, options, emit)
-        outbox.open(-1)
+        outbox.open(DISCARD_QUEUED)
         outbox.stored, outbox.stored_ms = anchor.revision, _anchor_time_ms(current, anchor)
         store.announce_start(anchor.revision + 1)
         hooks = self._hooks(timeline, anchor, scheduler, lambda: is_superseded.is_set() or is_replaced.is_set())
@@ -528,16 +543,16 @@ class Archiver:
         is_replaced: threading.Event,
     ) -> None:
         """In a thread: the blocking checks of the active archiver."""
-        catalog, own = attempt.catalog, attempt.history.timelines[-1].timeline.id
+        catalog, timeline_id = attempt.catalog, attempt.history.timelines[-1].timeline.id
         heartbeats, polls, pause_s = Heartbeats(store, self._timings), count(), 0.0
         pulsing = Pulsing(store, self._timings, self._emit)
-        clock_s = time.monotonic() + self._timings.clock_check_s
+        clock_check_due_s = time.monotonic() + self._timings.clock_check_s
         while not is_done.wait(pause_s):
             pause_s, now_s = self._timings.election_poll_s, time.monotonic()
             with suppress(Problem):  # The cluster file is being edited.
                 scheduler.set_keys(self._options.packer().public_keys)
-                if now_s >= clock_s:
-                    clock_s = now_s + self._timings.clock_check_s
+                if now_s >= clock_check_due_s:
+                    clock_check_due_s = now_s + self._timings.clock_check_s
                     self._synchronize_clock()
             try:
                 if (active := self._active) is not None:
@@ -552,7 +567,7 @@ class Archiver:
                 if timelines.has_newer_timeline(self._archive.target, catalog):
                     catalog = timelines.load_catalog(self._archive)
                     current = catalog.history_of(attempt.cluster).current
-                    if current is not None and current.timeline.id != own:
+                    if current is not None and current.timeline.id != timeline_id:
                         is_superseded.set()
             except ReplacedError:
                 is_replaced.set()

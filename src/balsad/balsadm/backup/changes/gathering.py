@@ -55,7 +55,9 @@ class SegmentBuilder:
         self._events: list[bytes] = []
         self._moments: list[Moment] = []
         self._backlog_end = 0
+        """The last revision that was written before the stream began, and so has no exact time."""
         self._known_leases: dict[int, None] = {}
+        """An ordered set: the oldest is forgotten first."""
         self._digests: dict[int, str] = {}
 
     def restart(self, cluster_revision: int, digests: Mapping[int, str]) -> None:
@@ -95,6 +97,7 @@ class SegmentBuilder:
             self.next_revision = last + 1
 
     def _add_moment(self, revision: int, now_ms: int) -> None:
+        """Record when a revision was reached: as a range if it arrived late, otherwise to within MOMENT_MS."""
         moments = self._moments
         complete_ms = self.lag.complete_ms(self.next_revision - 1)
         if self.next_revision <= self._backlog_end or now_ms - complete_ms > TIME_TOLERANCE_MS:

@@ -11,6 +11,7 @@ from typing import Final
 from balsad.balsadm.backup.formats.segment import Segment
 
 RUN: Final = 60
+"""How many consecutive segments of one level are merged into one of the next."""
 BYTES_MAX: Final = 8 << 20
 LEVELS: Final = 2
 

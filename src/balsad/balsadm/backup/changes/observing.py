@@ -26,7 +26,10 @@ from balsad.errors import (
 async def read_auth(
     member: Client, http: Callable[[], MemberHttp] | None, previous: AuthState | None, timeout_s: float
 ) -> AuthState | None:
-    """None if this user cannot find out. Raises RequestError."""
+    """Read a member's auth revision and whether authentication is enabled. Raises RequestError.
+
+    Returns None if this user cannot find out. `previous` is the last known state.
+    """
     try:
         status = await member.auth.status(timeout=timeout_s)
     except (UserEmptyError, PermissionDeniedError):
@@ -68,7 +71,10 @@ class Observer:
         self._timeout_s = timeout_s
 
     async def observe(self, member: Client, is_same_history: Callable[[], bool]) -> Observation | None:
-        """None if the responses may have come from a restored cluster. Raises RequestError, Problem."""
+        """Read the cluster's revision and state of authentication. Raises RequestError, Problem.
+
+        Returns None if the responses may have come from a restored cluster.
+        """
         before = self._last_with_auth
         previous = before.auth if before else None
         time_ms, revision = await self._read_revision(member)
@@ -97,7 +103,7 @@ class Observer:
             if before is not None and before.auth is not None and not before.auth.is_enabled:
                 # `auth enable` has locked this archiver out, but its open watch still delivers changes.
                 self._last_with_auth = Observation(
-                    before.time_ms, before.revision, AuthState(before.auth.revision, True)
+                    before.time_ms, before.revision, AuthState(before.auth.revision, is_enabled=True)
                 )
                 self._record(before)
                 self._record(self._last_with_auth)
@@ -120,10 +126,13 @@ class Pulsing:
         self._error_id = ""
 
     def poll(self, now_s: float, observation: Observation | None, stored: int) -> None:
-        """`observation` is the archiver's latest. Raises Problem, ReplacedError."""
-        is_progress, is_seen = stored != self._stored, observation != self._observation
+        """Send a pulse if one is due. Raises Problem, ReplacedError.
+
+        `observation` is the archiver's latest, and `stored` the last revision that the target has.
+        """
+        is_progress, has_new_observation = stored != self._stored, observation != self._observation
         self._observation = observation
-        if observation is None or not (is_progress or is_seen):
+        if observation is None or not (is_progress or has_new_observation):
             return
         if now_s - self._sent_s < (self._busy_s if is_progress else self._idle_s):
             return
@@ -155,24 +164,24 @@ class Heartbeats:
         self._written_s = 0.0
         self._due_s = 0.0
         self._count = 0
-        self._is_repeatable = True
-        self._polled: Observation | None = None
+        self._target_allows_deletes = True
+        self._previous_observation: Observation | None = None
         self._written: list[Observation] = []
 
     def poll(self, now_s: float, observation: Observation | None, stored_revision: int, *, has_leases: bool) -> None:
-        """`observation` is the archiver's latest. Raises Problem, ReplacedError."""
-        previous, self._polled = self._polled, observation
+        """Store the archiver's latest observation and send a heartbeat, each if due. Raises Problem, ReplacedError."""
+        previous, self._previous_observation = self._previous_observation, observation
         is_due = now_s >= self._due_s
         if observation is not None and observation not in self._written:
             has_lost_cluster = observation == previous
             is_idle = previous is not None and previous.revision == observation.revision
             # A target that refuses deletes would collect these records.
-            is_aging = has_leases and self._is_repeatable and now_s >= self._written_s + self._leases_seen_s
+            is_aging = has_leases and self._target_allows_deletes and now_s >= self._written_s + self._leases_seen_s
             if is_due or has_lost_cluster or (is_idle and is_aging):
                 self._write(observation, stored_revision)
                 self._written_s = now_s
-        if is_due and self._is_repeatable:
-            self._is_repeatable = self._store.send_heartbeat(self._count + 1)
+        if is_due and self._target_allows_deletes:
+            self._target_allows_deletes = self._store.send_heartbeat(self._count + 1)
             self._count += 1
         if is_due:
             self._due_s = now_s + self._interval_s

@@ -29,6 +29,9 @@ from balsad.balsadm.backup.formats.segment import HEAD, Segment, SegmentError, p
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.base.go.errors import reason
 
+DISCARD_QUEUED = -1
+"""For `Outbox.open`: a revision that no segment continues."""
+
 
 class Outbox:
     """The outbox of one timeline. `send` runs in its own thread, everything else in the archiver's."""
@@ -52,6 +55,7 @@ class Outbox:
         self._changed = threading.Condition()
         self._is_closing = False
         self._marks = 0
+        """How many high-water marks this outbox has written: one for each segment."""
         self._merge_by_s: float | None = None
         """When the unmerged segments must leave the local disk, by the monotonic clock."""
         self._undeleted: list[Segment] = []
@@ -61,6 +65,7 @@ class Outbox:
         """Take over the files of an earlier run. Returns the queued segments that continue `stored_revision`.
 
         Other queued segments are discarded: another writer has extended the timeline, perhaps after a restore.
+        With 0, the first queued segment is accepted wherever it begins.
         Raises Problem if the files need a package that is not installed.
         """
         os.makedirs(self.directory, mode=0o700, exist_ok=True)
@@ -183,6 +188,7 @@ class Outbox:
             self._emit(events.TargetUnavailable(problem))
 
     def _next(self) -> Callable[[], None] | None:
+        """Wait for the next piece of work and return it: a due merge, a record or a segment. None after `close`."""
         with self._changed:
             left_s = None if self._merge_by_s is None else self._merge_by_s - time.monotonic()
             has_work = self._changed.wait_for(lambda: self._queue or self._records or self._is_closing, left_s)

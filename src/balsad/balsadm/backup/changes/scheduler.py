@@ -106,7 +106,9 @@ class Scheduler:
         """While `needs_backup` is set, a full backup is due whatever the target shows."""
         self._needs_backup = needs_backup
         self._withdrawn_ms = 0
+        """The last `Generation.withdrawn_ms` that was acted on."""
         self._purge_s = 0.0
+        """When all files of the target may be listed again, by the monotonic clock."""
         self._archive = archive
         self._timeline = timeline
         self._options = options
@@ -219,7 +221,9 @@ class Scheduler:
             self._withdrawn_ms = generation.withdrawn_ms
             if all(base.time_ms < generation.withdrawn_ms for base in stored.bases):
                 self._needs_backup.set()
-        if cause := cause or (BackupCause.KEY if self._needs_backup.is_set() else None):
+        if cause is None and self._needs_backup.is_set():
+            cause = BackupCause.KEY
+        if cause is not None:
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
         self._retry_s = self._timings.backup_retry_s
@@ -233,10 +237,16 @@ class Scheduler:
                 self._emit(events.DeleteRefused(problem))
             self._is_delete_refused = True
         check_s = self._timings.backup_check_s
-        return min(check_s, every_s - (now_ms - offset_ms) / 1000 % every_s + 1) if every_s else check_s
+        if not every_s:
+            return check_s
+        until_next_interval_s = every_s - (now_ms - offset_ms) / 1000 % every_s
+        return min(check_s, until_next_interval_s + 1)
 
     def _remove_expired(self, history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> None:
-        """Raises Problem if the target refuses deletes. Its segments are summarized instead, as they pile up."""
+        """Remove the segments that no time from `before_ms` on needs.
+
+        Raises Problem if the target refuses deletes. Its segments are summarized instead, as they pile up.
+        """
         archive, directory = self._archive, stored.timeline.directory
         is_unsummarized = lacks_summary(archive, directory, stored.segments)
         if archive.skipped or is_unsummarized:
@@ -260,6 +270,7 @@ class Scheduler:
         remove_expired_segments(archive.target, history, before_ms, unreadable)
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
+        """Take a full backup. Returns the time until the next check."""
         if self._is_stopped:
             return 0
         started_s, keys = time.monotonic(), self._keys

@@ -1,5 +1,8 @@
 """Watching another archiver through the target, to decide whether to take over from it.
 
+A `turn` is the election of the active archiver, and a *pulse* is a small file in which it reports its last stored
+revision.
+
 Listings cost over ten times as much as reads, so a standby reads pulses, and lists only before it would take over.
 All functions raise Problem if the target fails.
 """
@@ -25,6 +28,7 @@ class StandbyDecision(Enum):
     WAIT = auto()
     TAKE_OVER = auto()
     NEW_TIMELINE = auto()
+    """A timeline was started meanwhile, so the catalog must be read again."""
 
 
 class Standby:
@@ -48,12 +52,15 @@ class Standby:
         self._timer.timeout_s = timings.takeover_s + 2 * segment_s + timings.election_poll_s / 2
 
     def poll(self, revision: int) -> StandbyDecision:
-        """`revision` is the cluster's, or -1 if it has another ID than the timeline."""
+        """Decide whether to take over. `revision` is the cluster's, or -1 if it has another ID than the timeline."""
         self._poll += 1
         is_behind, has_pulses = revision != self.turn.stored, bool(self.turn.candidate.pulse_s)
-        if (is_behind or self.is_due) and has_pulses and (stored := self._pulses.read_new()) is not None:
+        should_read = is_behind or self.is_due
+
+        # Single reads, which are cheap.
+        if should_read and has_pulses and (stored := self._pulses.read_new()) is not None:
             self.turn, self._pulse_s = replace(self.turn, stored=max(stored, self.turn.stored)), time.monotonic()
-        is_suspect = self._is_overdue(revision) or ((is_behind or self.is_due) and self._store.has_ended(self.turn))
+        is_suspect = self._is_overdue(revision) or (should_read and self._store.has_ended(self.turn))
         if not (is_suspect or self.is_due or revision < self.turn.stored):
             return StandbyDecision.WAIT
         if has_newer_timeline(self._store.target, self._catalog):
@@ -61,6 +68,8 @@ class Standby:
         needs_heartbeat = not has_pulses and self._poll % (IDLE_POLLS * IDLE_POLLS) == 0
         if not (is_suspect or needs_heartbeat or self._store.has_successor(self.turn)):
             return StandbyDecision.WAIT
+
+        # Listings, which confirm a suspicion or find the successor.
         turn = self._store.turn()
         if turn.number != self.turn.number:
             self._follow(turn)
@@ -70,6 +79,7 @@ class Standby:
         return StandbyDecision.TAKE_OVER if not turn.runner or self._is_overdue(revision) else StandbyDecision.WAIT
 
     def _is_overdue(self, revision: int) -> bool:
+        """Whether the active archiver has stopped storing changes, or stopped sending signs of life, for too long."""
         turn, now_s = self.turn, time.monotonic()
         if pulse_s := turn.candidate.pulse_s:
             is_silent = now_s - self._pulse_s >= max(SILENT_PULSES * pulse_s, self._timer.timeout_s)

@@ -4,6 +4,7 @@
        ^                                                                                       |
        '---------------- the stream broke, or the member delivers nothing ---------------------'
 
+The *anchor* has digests of the last stored revisions, which the cluster must deliver again to prove continuity.
 A failed comparison or a compaction ends the watch with a `Break`.
 """
 
@@ -48,6 +49,8 @@ from balsad.server.offline.db_file import compacted_revision, open_view
 
 _SEGMENT_BYTES_MAX: Final = 8 << 20
 _RECONNECT_S: Final = 0.2
+_ALL_REVISIONS: Final = 1 << 62
+"""As the end of a backlog: no revision of a snapshot has an exact time."""
 _TRANSIENT: Final = (Code.UNAVAILABLE, Code.INTERNAL, Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNKNOWN)
 
 
@@ -111,7 +114,9 @@ class Watcher:
         self._progress_s = self._loop.time()
         self._silence_s = self._timings.silence_s
         self._is_cutting = False
+        """A segment is about to be ended, and waits for the TTLs of its leases."""
         self._failure: Exception | None = None
+        """An error that no new stream can fix, such as a full local disk."""
 
     async def run(self) -> Break | None:
         """Returns None when it is stopped. Raises Problem, RequestError, OSError."""
@@ -179,7 +184,9 @@ class Watcher:
                 return timeline_break
             self._is_new = False
             self._progress_s = self._loop.time()
-            self._builder.restart(cluster_revision, _complete(overlap.digests, overlap.compacted) | anchor.by_revision)
+            self._builder.restart(
+                cluster_revision, _after_compaction(overlap.digests, overlap.compacted) | anchor.by_revision
+            )
             await self._observe(member)
             self._hooks.on_connected()
             for interval_s, work in (
@@ -253,7 +260,7 @@ class Watcher:
             if timeline_break := check_events(anchor, digests, compacted):
                 return timeline_break
             await self._observe(member)
-            builder.restart(1 << 62, _complete(digests, compacted))
+            builder.restart(_ALL_REVISIONS, _after_compaction(digests, compacted))
             for data in events_after(view, anchor.revision):
                 builder.add(data, self._hooks.now_ms())
                 self._leases.ttls.update(lease_ttls_of(view, builder.new_leases))
@@ -297,23 +304,25 @@ class Watcher:
         self._cut()
 
     def _cut(self) -> None:
+        """End the current segment, if it has any changes, and queue it in the outbox."""
         if (delay := self._builder.delay) is not None and delay.since_ms < self._anchor_ms < delay.time_ms:
             delay = replace(delay, since_ms=self._anchor_ms)  # Earlier times are in the stored segments.
         lists = self.lister.take(self._builder.next_revision - 1) if self._builder.size else []
         done = self._builder.cut(self._leases.ttls, self._term, lists)
         if done is not None:
-            done = done[0], done[1], replace(done[2], index=self._index)
+            segment, data, anchor = done
+            anchor = replace(anchor, index=self._index)
             self._leases.ttls.clear()
             try:
                 if delay is not None:
                     self._outbox.put_record(delay)
-                self._outbox.put(*done)
+                self._outbox.put(segment, data, anchor)
             except Problem as problem:
                 self._failure = problem
-                self._hooks.on_dropped(done[0].last)
+                self._hooks.on_dropped(segment.last)
                 raise
-            self._anchor = done[2]
-            self._hooks.on_queued(done[0].last)
+            self._anchor = anchor
+            self._hooks.on_queued(segment.last)
 
     async def _poll_revision(self, member: Client) -> None:
         """Measure the lag. Raises StreamEndedError if the member has stopped delivering events."""
@@ -364,7 +373,7 @@ class Watcher:
             self._hooks.on_auth(observation.auth)
 
 
-def _complete(digests: dict[int, str], compacted: int) -> dict[int, str]:
+def _after_compaction(digests: dict[int, str], compacted: int) -> dict[int, str]:
     return {revision: digest for revision, digest in digests.items() if revision > compacted}
 
 

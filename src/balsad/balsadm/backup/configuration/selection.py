@@ -22,7 +22,10 @@ from balsad.balsadm.base.redaction import redact
 
 
 def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory:
-    """The cluster is contacted only if the cluster file does not settle the question. Raises Problem."""
+    """The timelines of the selected cluster in a catalog. Raises Problem.
+
+    The cluster is contacted only if the cluster file does not settle the question.
+    """
     connection = settings.session.connection
     cluster = ClusterIdentity(connection.name, settings.session.recorded_id, addresses_of(connection.endpoints))
     clusters = catalog.clusters()
@@ -136,23 +139,29 @@ def load_targets(
     """Read the catalog of each target. Raises Problem if none can be read, or none has the backup `name`.
 
     Without `scope`, each is read as its `recent_archive`. `with_queue` adds the changes that this machine's archiver
-    has not been able to store.
+    has not been able to store. Without `patient`, a target that does not respond fails quickly.
     """
-    each = settings.each_target()
+    per_target = settings.each_target()
     readable, problems = [], {}
-    for own in each:
+    for target_settings in per_target:
         try:
-            if patient and len(each) > 1:
-                require_response(own)
-            archive = Archive(own.target(patient=patient), scope) if scope else own.recent_archive(patient=patient)
-            target = _read_target(own, archive, name)
+            if patient and len(per_target) > 1:
+                require_response(target_settings)
+            archive = (
+                Archive(target_settings.target(patient=patient), scope)
+                if scope
+                else target_settings.recent_archive(patient=patient)
+            )
+            target = _read_target(target_settings, archive, name)
             if with_queue and (files := _queued_for(target)):
-                target = _read_target(own, Archive(QueuedTarget(archive.target, files), archive.scope), name)
+                target = _read_target(
+                    target_settings, Archive(QueuedTarget(archive.target, files), archive.scope), name
+                )
             readable.append(target)
         except BackupAmbiguous:
             raise
         except Problem as problem:
-            problems[redact(own.text("target"))] = problem
+            problems[redact(target_settings.text("target"))] = problem
     if not readable:
         raise min(problems.values(), key=lambda problem: isinstance(problem, BackupMissing))
     return Targets(readable, problems)

@@ -1,4 +1,4 @@
-"""Files of an unfinished run on this machine: the next run uses them if this one is killed.
+"""The spool: the local directory of a full backup in progress. If the run is killed, the next one resumes from it.
 
 snapshot.db    the member's snapshot
 run.json       the draft of the manifest, written when the snapshot is complete

@@ -5,7 +5,8 @@
     claims/names/20261218T150002Z        reserves a backup name, because several clusters may share a target
     claims/alive/BACKUP/20261218T150017Z empty: the runner was still working at this time
 
-A claim also has `cluster` and `addresses`, which distinguish clusters with the same ID.
+A *runner* is the host and local directory of a backup job. A claim also has `cluster` and `addresses`, which
+distinguish clusters with the same ID.
 
 The other runners wait until the backup is complete. They take over after SILENCE_S without a sign of life, or after
 TAKE_OVER_S if the claim lacks `renews`. The runner that made a claim need not wait: it runs only once at a time, so its
@@ -54,7 +55,9 @@ class OtherRunner:
     """The revision of its backup, once that is done."""
     cluster: ClusterIdentity = _UNKNOWN
     claim: str = field(default="", compare=False)
+    """The name of its claim file, while the backup is not done."""
     renews: bool = False
+    """Whether it writes signs of life."""
     alive: str = ""
     """The time of its last sign of life, by its own clock."""
 
@@ -89,18 +92,18 @@ def claim(
         begin = datetime.fromtimestamp(now.timestamp() // interval_s * interval_s, UTC)
         slot = f"{prefix}{begin:%Y%m%dT%H%M}" + (f"{begin:%S}" if interval_s % 60 else "")
         names = _names(target, prefix)
-        same = [name for name in names if name.partition("-")[0] == slot]
-        for name in same[-1:] or names[-1:]:
+        in_slot = [name for name in names if name.partition("-")[0] == slot]
+        for name in in_slot[-1:] or names[-1:]:
             holder = _holder(target, name, now)
             if holder is None or holder.backup == abandoned or holder.cluster.differs_from(cluster):
                 continue
             if not holder.is_done and holder.runner != runner:
                 return holder
-            if holder.is_done and same and once_per_s and not _is_due_again(now - holder.at, once_per_s):
-                before = [other for other in names if _order(other) < _order(same[0])]
-                if not _is_overtaken(target, holder, before, now):
+            if holder.is_done and in_slot and once_per_s and not _is_due_again(now - holder.at, once_per_s):
+                earlier_claims = [other for other in names if _order(other) < _order(in_slot[0])]
+                if not _is_overtaken(target, holder, earlier_claims, now):
                     return holder
-        name = f"{slot}-{_order(same[-1])[1] + 1}" if same else slot
+        name = f"{slot}-{_order(in_slot[-1])[1] + 1}" if in_slot else slot
         backup = _new_name(target, now, runner)
         if not target.is_exclusive and _names(target, prefix) != names:
             continue  # another runner was faster, and this claim would replace theirs
@@ -155,6 +158,7 @@ def _is_overtaken(target: Target, holder: OtherRunner, before: list[str], now: d
 
 
 def put_own(target: Target, name: str, fields: dict[str, str]) -> bool:
+    """Create a file whose contents no other runner would write. Returns False if another runner created it first."""
     return put_exclusive(target, name, json.dumps({**fields, "nonce": os.urandom(8).hex()}).encode())
 
 
@@ -224,7 +228,7 @@ class Capabilities:
 
 
 def probe_target(target: Target, now: datetime) -> Capabilities:
-    """Raises Problem if no backup could be made there."""
+    """Write, read, list and delete a test file. Raises Problem if no backup could be made there."""
     # Between the claims, where the next runs remove it if this one may not.
     name = f"{CLAIMS}check/{now:{manifests.NAME_FORMAT}}-{os.urandom(4).hex()}"
     first, second = b"first\n", b"second\n"

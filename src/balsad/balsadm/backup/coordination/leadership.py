@@ -16,6 +16,7 @@ from typing import Final
 TAKEOVER_S: Final = 5.0
 """Longer than an upload normally takes."""
 SILENT_PULSES: Final = 2.5
+"""After this many intervals without a pulse (its periodic sign of life), the active archiver counts as dead."""
 HEARTBEAT_S: Final = 300.0
 """An archiver without `pulse_s` sends no pulses, and watches only heartbeats while the cluster is idle."""
 SILENCE_S: Final = 3 * HEARTBEAT_S
@@ -26,13 +27,21 @@ class TakeoverTimer:
     """What a standby has observed of the active archiver."""
 
     timeout_s: float = TAKEOVER_S
+    """How long the target may be behind the cluster without any progress."""
     stored: int = -1
+    """The highest revision that it had stored; -1 before the first poll."""
     progress_s: float = 0.0
+    """When it had last stored more, or had nothing left to store."""
     heartbeat: int = -1
+    """The number of its last heartbeat: 0 if it sends none, -1 before the first poll."""
     heartbeat_s: float = 0.0
+    """When that number last changed."""
 
     def should_take_over(self, now_s: float, revision: int, stored: int, heartbeat: int = 0) -> bool:
-        """`revision` is the cluster's. A lower one than `stored` needs an archiver too: the cluster was restored."""
+        """Record one poll, and return whether the active archiver has stalled.
+
+        `revision` is the cluster's. A lower one than `stored` needs an archiver too: the cluster was restored.
+        """
         if heartbeat != self.heartbeat:
             self.heartbeat, self.heartbeat_s = heartbeat, now_s
         elif heartbeat and now_s - self.heartbeat_s >= SILENCE_S:

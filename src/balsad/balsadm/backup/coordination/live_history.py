@@ -1,4 +1,9 @@
-"""Whether a stored history belongs to another cluster that still runs. A failing target raises Problem."""
+"""Detects a second cluster that still runs and writes to the same timeline, before a new timeline would end it.
+
+A cluster that does not continue its timeline was either restored, or is a copy under the same name. In the second case,
+the timeline's archiver keeps writing signs of life: pulses, heartbeats or segments (see catalog/segment_store.py).
+A `turn` is that archiver's election. A failing target raises Problem.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +25,7 @@ from balsad.balsadm.base.redaction import redact
 
 _POLL_S: Final = 1.0
 _LISTING_POLLS: Final = 5
+"""Without a pulse, the target is listed in only one of this many polls."""
 _RESTART_SHARE: Final = 0.2
 """An archiver that has ended its turn is awaited only for as long as a restart takes."""
 _LONG_AGO_MS: Final = 86_400_000

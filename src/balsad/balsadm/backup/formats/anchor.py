@@ -30,6 +30,7 @@ class Anchor:
     revision: int
     first: int
     digest: str = ""
+    """Of all these revisions together."""
     digests: tuple[str, ...] = ()
     """One for each revision; empty in an encrypted target."""
     term: int = 0
@@ -91,6 +92,7 @@ class Break:
 
     reason: Reason
     fork_revision: int = 0
+    """The last revision that both histories are proved to share; 0 if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,7 @@ class Position:
 
 
 def check_position(anchor: Anchor, position: Position) -> Break | None:
+    """A break if the cluster's revision, term or index is below the anchor's; otherwise None."""
     if position.revision < anchor.revision:
         return Break(Reason.REVISION)
     if position.term < anchor.term:
@@ -133,4 +136,5 @@ def check_events(anchor: Anchor, found: Mapping[int, str], compacted: int) -> Br
     different = [number for number in comparable if found.get(number) != stored[number]]
     if not different:
         return None
-    return Break(Reason.EVENTS, different[0] - 1 if different[0] > comparable[0] else 0)
+    has_shared_revision = different[0] > comparable[0]
+    return Break(Reason.EVENTS, fork_revision=different[0] - 1 if has_shared_revision else 0)

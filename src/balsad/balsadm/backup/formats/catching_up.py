@@ -2,6 +2,8 @@
 
 A watch from an old revision makes etcd scan all later revisions again for each batch: 200,000 revisions cost a member
 40 s of CPU. A snapshot delivers the same rows in one pass.
+
+A row's *name* is its key in the bucket `key`. Its first 8 bytes are the revision, and its value is an encoded KeyValue.
 """
 
 from __future__ import annotations
@@ -66,6 +68,7 @@ def rows_after(view: View, revision: int) -> Iterator[tuple[bytes, bytes]]:
 
 def _event(name: bytes, value: bytes) -> bytes:
     """A row as an element of a response's `events`. A delete has only its key and its revision."""
+    # Protobuf tags: 0x5a WatchResponse.events; 0x08 Event.type (1: DELETE); 0x12 Event.kv; 0x18 KeyValue.mod_revision.
     if len(name) == PUT_BYTES:
         event = b"\x12" + uvarint(len(value)) + value
     else:

@@ -36,6 +36,8 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GuardRecord:
+    """What one guard last reported about itself. Times are in seconds since 1970."""
+
     id: str
     host: str
     role: str
@@ -69,8 +71,9 @@ class GuardRecord:
         return is_recent and self.role == (Role.ACTIVE if self.host == active_host else Role.STANDBY)
 
     def summary(self, now: float) -> dict[str, object]:
-        """An element of `guards` in the JSON output of `status`."""
-        role = "lost" if self.is_lost(now) else self.role if self.role in set(Role) else Role.STARTING
+        """An element of `guards` in the JSON output of `status`. An unknown role is shown as "starting"."""
+        known_role = self.role if self.role in set(Role) else Role.STARTING
+        role = "lost" if self.is_lost(now) else known_role
         return {
             "host": self.host,
             "role": role,
@@ -109,10 +112,11 @@ def without_succeeded(guards: Sequence[GuardRecord], now: float) -> list[GuardRe
     """Leave out those in whose place a new guard has appeared: on a reinstalled host, or as a pod with another name."""
     guards = [old for old in guards if not any(_is_renamed(old, new) for new in guards)]
     gone = [old for old in guards if any(new.host == old.host and new.installed > old.time for new in guards)]
-    successors = sorted(guard.installed for guard in guards if guard.is_running(now))
+    # Each running guard takes the place of at most one that stopped reporting before it was installed.
+    install_times = sorted(guard.installed for guard in guards if guard.is_running(now))
     for guard in sorted(guards, key=lambda guard: (guard not in gone, -guard.time)):
-        if (guard in gone or guard.is_lost(now)) and successors and successors[-1] > guard.time:
-            successors.pop()
+        if (guard in gone or guard.is_lost(now)) and install_times and install_times[-1] > guard.time:
+            install_times.pop()
             gone.append(guard)
     return [guard for guard in guards if guard not in gone]
 

@@ -94,7 +94,7 @@ def read_identity(path: str) -> list[Any]:
 
 
 def public_keys(path: str) -> list[str]:
-    """None for an ssh key."""
+    """The public keys of the secret keys in a file; an empty list for an ssh key."""
     return [str(key.to_public()) for key in read_identity(path) if hasattr(key, "to_public")]
 
 

@@ -37,6 +37,13 @@ _MOMENT: Final = 101 << 3 | 2
 _LEASE: Final = 102 << 3 | 2
 _LEASE_LIST: Final = 103 << 3 | 2
 _LISTED_LEASES: Final = 4 << 3 | 2
+# The tags within an mvccpb.Event, and within its KeyValue.
+_EVENT_TYPE: Final = 0x08
+_EVENT_KV: Final = 0x12
+_KV_KEY: Final = 0x0A
+_KV_MOD_REVISION: Final = 0x18
+_KV_VALUE: Final = 0x2A
+_KV_LEASE: Final = 0x30
 _NAME: Final = re.compile(r"(\d{19})-(\d{19})-(\d{8}T\d{6})\.(\d{3})Z")
 
 
@@ -148,14 +155,14 @@ class Change(NamedTuple):
 def read_change(data: bytes, at: int, end: int) -> Change:
     """The event between two offsets. Raises SegmentError."""
     is_deletion = False
-    if data[at] == 0x08:
+    if data[at] == _EVENT_TYPE:
         is_deletion = data[at + 1] == 1
         at += 2
-    if data[at] != 0x12:
+    if data[at] != _EVENT_KV:
         raise SegmentError(f"offset {at}: expected the key and value of an event, found {data[at : at + 4].hex()}")
     size, start = read_uvarint(data, at + 1)
     stop = start + size
-    if stop > end or data[start] != 0x0A:
+    if stop > end or data[start] != _KV_KEY:
         raise SegmentError(f"offset {start}: expected a key, found {data[start : start + 4].hex()}")
     size, key_start = read_uvarint(data, start + 1)
     at = key_end = key_start + size
@@ -163,13 +170,13 @@ def read_change(data: bytes, at: int, end: int) -> Change:
     while at < stop:
         tag = data[at]
         number, at = read_uvarint(data, at + 1)
-        if tag == 0x18:
+        if tag == _KV_MOD_REVISION:
             revision = number
             if is_deletion:
                 break
-        elif tag == 0x2A:
+        elif tag == _KV_VALUE:
             at += number
-        elif tag == 0x30:
+        elif tag == _KV_LEASE:
             lease = to_int64(number)
     return Change(revision, is_deletion, lease, start, key_start, key_end, stop)
 

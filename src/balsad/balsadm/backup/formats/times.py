@@ -14,6 +14,7 @@ STEP_MS: Final = 500
 CLOCK_STEP_DELAY_MS: Final = 30_000
 """How long a step must persist before it is followed: a wrong setting is often corrected soon."""
 OFFSET_ERROR_MS: Final = 2000
+"""The assumed error of a measured offset between this host's clock and the members'."""
 TIME_TOLERANCE_MS: Final = 1000
 """A restore to a time may lack only writes that were acknowledged within this period before it."""
 CLOCK_TOLERANCE_MS: Final = 5000
@@ -30,7 +31,8 @@ class SteadyClock:
 
     def __init__(self) -> None:
         self._offset_ms = 0
-        self._doubt_ms = 0
+        self._step_seen_ms = 0
+        """When the wall clock was first seen to have stepped, by the monotonic clock; 0 while the two agree."""
         self._is_set = False
 
     def read(self, monotonic_ms: int, wall_ms: int) -> int:
@@ -39,12 +41,12 @@ class SteadyClock:
         if not self._is_set or abs(offset - self._offset_ms) < STEP_MS:
             self._is_set = True
             self._offset_ms = offset
-            self._doubt_ms = 0
-        elif not self._doubt_ms:
-            self._doubt_ms = monotonic_ms
-        elif monotonic_ms - self._doubt_ms > CLOCK_STEP_DELAY_MS:
+            self._step_seen_ms = 0
+        elif not self._step_seen_ms:
+            self._step_seen_ms = monotonic_ms
+        elif monotonic_ms - self._step_seen_ms > CLOCK_STEP_DELAY_MS:
             self._offset_ms = offset
-            self._doubt_ms = 0
+            self._step_seen_ms = 0
         return monotonic_ms + self._offset_ms
 
 
@@ -80,6 +82,7 @@ class Reached:
     time_ms: int
     """When it was reached."""
     unsure: int = 0
+    """The highest revision that the cluster may have had at that time; 0 if `revision` is exact."""
     complete_ms: int = 0
     """With `unsure`: when the cluster was last known to have no later revision."""
 

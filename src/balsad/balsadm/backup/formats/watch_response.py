@@ -1,4 +1,4 @@
-"""A WatchResponse, parsed without decoding its events."""
+"""Parses a WatchResponse for the archiver without decoding its events, which go into a segment as they are."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from balsad.balsadm.backup.formats.segment import (
 )
 from balsad.base.wire import read_uvarint
 
+# The protobuf tags of the fields `header`, `canceled`, `compact_revision` and `cancel_reason`.
 _HEADER, _CANCELED, _COMPACTED, _REASON = 0x0A, 0x20, 0x28, 0x32
 
 
@@ -24,7 +25,7 @@ class Response:
 
 
 def parse_response(data: bytes) -> Response:
-    """The events are the last field of a response."""
+    """Read the fields up to the events, which come last. A response with events yields only those."""
     at, is_canceled, compacted, reason = 0, False, 0, ""
     while at < len(data):
         tag = data[at]

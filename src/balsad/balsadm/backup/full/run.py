@@ -5,6 +5,9 @@
         -> timeline -> verdict -> manifest -> retention
 
 The manifest comes last, so a backup is never seen without its verdict, and a killed run is resumed.
+
+The *spool* is the run's local directory. A *runner* is a host that runs the job; it *claims* an interval, so that only
+one host takes that backup. A *draft* is a manifest that is not stored yet. The *verdict* is the restore test's result.
 """
 
 from __future__ import annotations
@@ -74,18 +77,23 @@ class Options:
     recipients: Sequence[str] = ()
     identities: Sequence[Any] = ()
     member: str = ""
+    """The member that must supply the snapshot; empty to choose one."""
     once_per_s: int = 0
+    """Take no backup if this interval already has one; 0: always take one."""
     abandoned: str = ""
     """Another runner's backup that will not be completed, or is not usable."""
     must_be_own: bool = False
     """Whether a backup by another runner is no substitute, because it may have other keys or settings."""
     revision_min: int = 0
-    """Nor is one that lacks this revision."""
+    """Another runner's backup is no substitute if it lacks this revision."""
     prove: bool = True
+    """Whether to run the restore test, and read the parts back."""
     read_all: bool = False
+    """Whether the restore test checks every page of the database."""
     expect: Mapping[str, int] = field(default_factory=dict)
     keep: Keep = field(default_factory=Keep)
     piece_bytes: int = 0
+    """The bytes of the snapshot in each part; 0: by the snapshot's size."""
     threads: int = THREADS
     """Parts that are packed and sent at the same time."""
 
@@ -100,6 +108,7 @@ class BackupOutcome:
     """Parts that were not there yet."""
     verdict: RestoreTestResult | None = None
     live: LiveHash | None = None
+    """The running member's hash with which the restore test was compared."""
     failures: Failures = field(default_factory=list)
     """Why it failed verification."""
     seconds: dict[str, float] = field(default_factory=dict)
@@ -170,7 +179,7 @@ def _is_usable(archive: Archive, name: str) -> bool:
 
 
 class BackupRun:
-    """Use it once."""
+    """One attempt to take a full backup. Call `run` once."""
 
     def __init__(
         self,
@@ -188,11 +197,14 @@ class BackupRun:
         self._progress = progress
         self._clock = clock
         self._outcome = BackupOutcome()
-        self._is_readable = AGE not in options.packer.steps or bool(options.identities)
+        self._can_unpack_parts = AGE not in options.packer.steps or bool(options.identities)
         self._cluster = ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
 
     def run(self) -> BackupOutcome:
-        """Raises Problem, RequestError; what was sent by then is used by the next run."""
+        """Take or resume the backup, unless another runner has claimed it.
+
+        Raises Problem, RequestError; what was sent by then is used by the next run.
+        """
         outcome, target = self._outcome, self._archive.target
         target.check(is_new=self._spool.is_new)
         with self._spool as spool:
@@ -250,12 +262,12 @@ class BackupRun:
         except (KeyError, ForeignManifestError):
             return None
         packer = self._options.packer
-        same = (self._archive.target.url, packer.steps, tuple(self._options.recipients))
+        present_settings = (self._archive.target.url, packer.steps, tuple(self._options.recipients))
         is_fresh = (self._clock() - draft.taken).total_seconds() < RESUME_S
-        if same != (url, draft.packed, draft.recipients) or not is_fresh or draft.timeline is None:
+        if present_settings != (url, draft.packed, draft.recipients) or not is_fresh or draft.timeline is None:
             return None
-        is_made = read_record(self._archive.target, f"{held.backup}/{manifests.FILE_NAME}") is not None
-        if is_made or not is_newest(self._archive.target, held):
+        is_complete = read_record(self._archive.target, f"{held.backup}/{manifests.FILE_NAME}") is not None
+        if is_complete or not is_newest(self._archive.target, held):
             return None
         if draft.anchor is not None and self._source.has_diverged(draft.cluster_id, draft.anchor):
             return None  # The cluster was restored meanwhile.
@@ -309,13 +321,14 @@ class BackupRun:
     # ---- parts, and the concurrent restore test
 
     def _file_check(self, *, is_resumed: bool) -> Check:
-        """Reading the parts back already compares the spool with the checksum, if they can be decrypted.
+        """How thoroughly the restore test checks the snapshot file before it opens it.
 
-        A resumed run may have sent its parts before the spool was damaged.
+        Reading the parts back already compares the spool with the checksum, if they can be decrypted. A resumed run may
+        have sent its parts before the spool was damaged.
         """
         if self._options.read_all:
             return "pages"
-        return "none" if self._is_readable and not is_resumed else "checksum"
+        return "none" if self._can_unpack_parts and not is_resumed else "checksum"
 
     def _make(self, draft: Manifest, restore_test: RestoreTest | None, placement: Placement, check: Check) -> Manifest:
         """Upload and test the snapshot, then write the manifest."""
@@ -335,9 +348,9 @@ class BackupRun:
             self._consult_majority(manifest, outcome.verdict)
             contents = self._put_contents(manifest.name, outcome.verdict.contents)
             manifest = replace(manifest, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
-        how = "read back" if self._is_readable else "before packing"
-        if options.prove and not self._is_readable:
-            manifest = replace(manifest, proof=how)
+        verified_how = "read back" if self._can_unpack_parts else "before packing"
+        if options.prove and not self._can_unpack_parts:
+            manifest = replace(manifest, proof=verified_how)
         self._check_member(manifest)
         source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
         planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
@@ -350,7 +363,13 @@ class BackupRun:
         outcome.has_started_timeline = not planned.is_stored and planned.id == manifest.timeline.id
         if outcome.verdict is not None:
             record_verdict(
-                self._archive, manifest.name, outcome.verdict, outcome.live, how, self._clock(), outcome.failures
+                self._archive,
+                manifest.name,
+                outcome.verdict,
+                outcome.live,
+                verified_how,
+                self._clock(),
+                outcome.failures,
             )
         self._archive.write_manifest(manifest)
         record_backup(self._archive.target, manifest)
@@ -398,13 +417,13 @@ class BackupRun:
         """Pack and upload the parts that the target lacks. Returns all parts, in order."""
         archive, spool = self._archive, self._spool
         recorded = spool.parts()
-        there = {item.name: item.size for item in archive.target.list(f"{draft.name}/part-")}
+        stored_sizes = {item.name: item.size for item in archive.target.list(f"{draft.name}/part-")}
         writing = threading.Lock()
 
         def send(number: int) -> FileFacts:
             name = part_name(draft.name, number)
             part = recorded.get(number)
-            if part is not None and there.get(name) == part.size:
+            if part is not None and stored_sizes.get(name) == part.size:
                 return part
             with open(spool.snapshot, "rb") as file:
                 file.seek((number - 1) * draft.piece)
@@ -439,7 +458,7 @@ class BackupRun:
             self._outcome.failures.append((problem.id, problem.facts))
 
     def _put_contents(self, backup: str, contents: Mapping[str, int]) -> FileFacts:
-        """Key names are in it, so it is packed like the parts."""
+        """Store the table of contents. Key names are in it, so it is packed like the parts."""
         data = self._options.packer.pack(json.dumps({"keys": contents}).encode())
         self._archive.write(f"{backup}/{CONTENTS}", data)
         return _size_and_hash(data)

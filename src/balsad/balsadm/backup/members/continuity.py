@@ -1,4 +1,9 @@
-"""Before an archiver extends a timeline: does the cluster continue it? If not, a new timeline is started."""
+"""Decides whether a running cluster continues a stored timeline, for the archiver, full backups and repairs.
+
+A *timeline* is one unbroken history of a cluster. An *anchor* has digests of its last stored revisions. A cluster
+continues the timeline if it has the same ID, has not gone back, and delivers the same events for those revisions.
+Otherwise, the functions return a `Break` with the reason.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,7 @@ from balsad.errors import CompactedError, RequestError
 
 
 async def identify(member: Client, name: str, endpoints: Iterable[str], timeout_s: float) -> ClusterIdentity:
-    """Raises RequestError."""
+    """The cluster's ID, and the addresses of `endpoints` and of all members. Raises RequestError."""
     listed = await member.cluster.members(linearizable=False, timeout=timeout_s)
     urls = [*endpoints, *(url for peer in listed.members for url in peer.clientURLs)]
     return ClusterIdentity(name, f"{listed.header.cluster_id:x}", addresses_of(urls))
@@ -115,7 +120,7 @@ async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:
 
 
 async def read_digests(member: Client, first: int, last: int) -> dict[int, str]:
-    """Raises StreamEndedError, RequestError."""
+    """The digest of each revision from `first` to `last`, unless compacted. Raises StreamEndedError, RequestError."""
     with closing(await open_overlap(member, first, last)) as overlap:
         return overlap.digests
 

@@ -25,6 +25,7 @@ from balsad.errors import RequestError
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 _STATUS_S: Final = 2.0
 _OVERLAP_S: Final = 60.0
+"""The time limit for reading an *overlap*: revisions that are already stored, and are read again for comparison."""
 _PROBE_KEY: Final = b"\0"
 
 
@@ -58,13 +59,13 @@ async def choose_endpoint(client: Client, cluster_ids: Sequence[str], avoid: str
         raise next(error for error in results.values() if isinstance(error, RequestError))
     ids = {endpoint: f"{status.header.cluster_id:x}" for endpoint, status in statuses.items()}
     voters = [endpoint for endpoint, status in statuses.items() if status.leader and not status.isLearner]
-    common, count = Counter(ids.values()).most_common(1)[0]
+    commonest_id, count = Counter(ids.values()).most_common(1)[0]
     accepted = list(filter(None, cluster_ids))
     if not accepted or 2 * count > len(results):
-        accepted.append(common)
+        accepted.append(commonest_id)
     for cluster_id in accepted:
-        if own := [endpoint for endpoint in voters if ids[endpoint] == cluster_id]:
-            return min(own, key=lambda endpoint: (endpoint == avoid, -statuses[endpoint].raftTerm))
+        if candidates := [endpoint for endpoint in voters if ids[endpoint] == cluster_id]:
+            return min(candidates, key=lambda endpoint: (endpoint == avoid, -statuses[endpoint].raftTerm))
     if voters and not set(accepted) & set(ids.values()):
         raise Problem("followed-another", code=REFUSED, found=ids[voters[0]])
     raise Problem("no-voting-member")
@@ -153,6 +154,7 @@ async def compare_events(client: Client, anchor: Anchor, revision: int, timeout_
 
 
 async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int, last: int) -> None:
+    """Create the watch at `start`, and fill `overlap` with the digests of the revisions `first` to `last`."""
     stream = overlap.stream
     assert stream is not None
     # The compaction revision may have no events left, so nothing would arrive on an idle cluster.

@@ -41,6 +41,7 @@ class MemberHttp:
             response = self._get(endpoint, "/version")
             after = clock_ms()
             try:
+                # The header is truncated to a second, so assume the middle of it.
                 member_ms = int(parsedate_to_datetime(response[0] if response else "").timestamp() * 1000) + 500
             except ValueError:
                 return None

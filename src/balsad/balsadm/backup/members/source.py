@@ -35,6 +35,7 @@ _BLOCK_BYTES: Final = 1 << 20
 _CATCH_UP_S: Final = 2.0
 _VOTERS_MIN: Final = 3
 """Fewer members cannot outvote one."""
+_FAR_BEHIND_REVISIONS: Final = 1000
 _PAUSE_S: Final = 0.1
 _HASH_S: Final = 120.0
 _HASH_BYTES_PER_S: Final = 20 << 20
@@ -128,8 +129,9 @@ class SourceMember:
                 self.outvoted.add(voter.name)
 
     def _rank(self, member: MemberStatus) -> tuple[bool, bool, bool, int]:
+        """The sort key of `choose`: the member with the lowest one supplies the snapshot."""
         is_corrupt = self._alarms.get(member.member.ID) == "CORRUPT"
-        is_far_behind = self.newest - member.revision > 1000
+        is_far_behind = self.newest - member.revision > _FAR_BEHIND_REVISIONS
         return (
             is_corrupt,
             member.role == "learner" or is_far_behind,
@@ -138,7 +140,7 @@ class SourceMember:
         )
 
     async def _catch_up(self, chosen: MemberStatus) -> None:
-        """Members are a few milliseconds apart; one that stays behind for longer has a fault."""
+        """Wait briefly until the chosen member has the newest revision. One that stays behind has a fault."""
         until = self._loop.time() + _CATCH_UP_S
         async with single_endpoint(self._client, chosen.endpoint) as client:
             while chosen.revision < self.newest and self._loop.time() < until:
@@ -149,16 +151,16 @@ class SourceMember:
         """The member, as the manifest names it."""
         assert chosen.status is not None
         return SavedMember(
-            chosen.name,
-            f"{chosen.member.ID:x}",
-            chosen.status.version,
-            chosen.role == "leader",
-            max(0, self.newest - revision),
-            tuple(alarm for member, alarm in self._alarms.items() if member == chosen.member.ID),
+            name=chosen.name,
+            id=f"{chosen.member.ID:x}",
+            version=chosen.status.version,
+            leader=chosen.role == "leader",
+            behind=max(0, self.newest - revision),
+            alarms=tuple(alarm for member, alarm in self._alarms.items() if member == chosen.member.ID),
         )
 
     def position(self) -> Position | None:
-        """None without a quorum."""
+        """The cluster's ID, revision, term and index by a linearizable read; None without a quorum."""
         for voter in sorted(self._voters, key=lambda member: member.role != "leader"):
             if position := self._loop.run(self._position_of(voter)):
                 return position

@@ -2,6 +2,9 @@
 
 The cluster file yields to a target only where it has settings that a later generation has replaced, or where this
 host moves to a target in which other guards already work.
+
+A *generation* is a numbered version of the settings that all hosts must share, stored in the target. A *store* is a
+table with one target's URL and credentials. `policy["copy"]` is the second target. `begin` and `finish` make a `Draft`.
 Nothing here writes. All functions raise Problem.
 """
 
@@ -56,7 +59,7 @@ class StoredState:
     catalog: Catalog = field(default_factory=Catalog)
     generation: Generation = field(default_factory=Generation)
     copy: Mapping[str, Any] | None = None
-    """The copy of the whole policy."""
+    """The policy that is stored in this target; None if there is none."""
     recipients: list[str] = field(default_factory=list)
     guards: list[GuardRecord] = field(default_factory=list)
 
@@ -68,6 +71,7 @@ class Draft:
     flags: Flags
     policy: Table
     earlier: Mapping[str, Any]
+    """The policy that the cluster file has now."""
     continues: str = ""
     """The target whose stored settings were adopted."""
     stored: list[StoredState] = field(default_factory=list)
@@ -127,11 +131,19 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
 
     `has_guard`: this host has taken part before, so a setting that its cluster file lacks was removed on purpose.
     """
+    _adopt_from_targets(draft, cluster, has_guard=has_guard)
+    _apply_flags(draft, cluster, directory)
+    for store in draft.stores:
+        draft.secrets += save_credentials(store, os.path.join(directory, cluster.name))
+
+
+def _adopt_from_targets(draft: Draft, cluster: ClusterIdentity, *, has_guard: bool) -> None:
+    """Choose the second target, read both, and take over the stored settings to which the cluster file yields."""
     policy, flags = draft.policy, draft.flags
     draft.stored.append(first := _read_state(policy, cluster))
     is_new_target = not is_same_target(policy["target"], draft.earlier.get("target", ""))
     if is_new_target:
-        _adopt_copy(draft, first)
+        _adopt_stored_policy(draft, first)
     if is_new_target and draft.earlier.get("target"):
         with suppress(Problem):  # Its loss may be the reason for the change.
             draft.former = _read_state(draft.earlier, cluster, patient=False)
@@ -146,6 +158,11 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
             _adopt_copy_retention(draft, updates["keep"])
     if not first.generation.is_stored:
         _adopt(draft, _key_without_generation(draft))
+
+
+def _apply_flags(draft: Draft, cluster: ClusterIdentity, directory: str) -> None:
+    """Override the policy with the flags, choose the retention and the encryption, and validate the result."""
+    policy, flags = draft.policy, draft.flags
     given = settings_of_flags(flags)
     keep = {**policy.get("keep", {}), **given.pop("keep", {})}
     policy |= {name: value for name, value in given.items() if name != "target"}
@@ -163,12 +180,10 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
         parse_duration(text)
     if (path := policy.get("metrics-file")) and not os.access(os.path.dirname(path), os.W_OK):
         raise Problem("no-folder", code=USAGE, path=os.path.dirname(path))
-    for store in draft.stores:
-        draft.secrets += save_credentials(store, os.path.join(directory, cluster.name))
 
 
-def _adopt_copy(draft: Draft, state: StoredState) -> None:
-    """Continue with the policy that the first target has a copy of, as far as the cluster file has none."""
+def _adopt_stored_policy(draft: Draft, state: StoredState) -> None:
+    """Take the settings that the cluster file lacks from the policy that is stored in the first target."""
     policy, stored = draft.policy, state.copy or {}
     second, adopted = stored.get("copy", {}), without_store(stored)
     if not is_same_target(policy["target"], stored.get("target", "")):
@@ -181,6 +196,7 @@ def _adopt_copy(draft: Draft, state: StoredState) -> None:
 
 
 def _adopt_generation(draft: Draft, state: StoredState, policy: Table, *, is_newcomer: bool) -> None:
+    """Update the settings that the generation has replaced. A newcomer also gets those that it lacks."""
     updates = state.generation.updates_for(policy)
     if is_newcomer:
         updates |= {name: value for name, value in state.generation.settings.items() if value and name not in policy}
@@ -198,7 +214,10 @@ def _adopt(draft: Draft, updates: Mapping[str, Any]) -> None:
 
 
 def _key_without_generation(draft: Draft) -> dict[str, Any]:
-    """The first target is new or was emptied. The second one, or this host's guard, may know that its key is older."""
+    """The recipients to adopt if the first target is new or was emptied; empty to keep this host's.
+
+    The second target, or this host's guard, may know that this host's key was replaced.
+    """
     for state in draft.stored[1:]:
         if RECIPIENTS in (updates := state.generation.updates_for(draft.policy)):
             return {RECIPIENTS: updates[RECIPIENTS]}
@@ -219,6 +238,7 @@ def _adopt_copy_retention(draft: Draft, keep: Mapping[str, Any] | None) -> None:
 
 
 def _choose_copy(draft: Draft) -> None:
+    """Set or remove the second target, by `--copy` and its related flags."""
     policy, flags = draft.policy, draft.flags
     previous = policy.pop("copy", {})
     url = flags.get("copy") or previous.get("target", "")

@@ -43,7 +43,10 @@ def load_guards(settings: BackupSettings) -> list[GuardRecord]:
 def policy_findings(
     generation: Generation, table: Mapping[str, Any], guards: Sequence[GuardRecord], url: str, now: float
 ) -> Iterator[Finding]:
-    """`table` has this host's settings."""
+    """Findings for hosts with replaced settings, a damaged stored policy, and guards with different keys.
+
+    `generation` is the policy in the target, and `table` has this host's settings.
+    """
     here = socket.gethostname()
     hosts = {guard.host: guard.settings for guard in guards if not guard.is_lost(now) and guard.host != here}
     for host, settings in {here: table, **hosts}.items():
@@ -62,6 +65,7 @@ def policy_findings(
 
 
 def guard_findings(guards: Sequence[GuardRecord], user: str, now: float) -> Iterator[Finding]:
+    """Findings for guards that fail, have stopped reporting, keep displacing each other, or cannot test restores."""
     running = [guard for guard in guards if guard.is_running(now)]
     for guard in running:
         if guard.role == Role.FAILING and guard.error_id != OUTDATED:

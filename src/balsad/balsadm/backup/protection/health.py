@@ -120,9 +120,11 @@ class BackupHealth:
     is_lagging: bool = False
     """Whether that is more than `max-lag` explains."""
     stored_ms: int = 0
+    """When the last stored revision was seen."""
     failed_verifications: tuple[str, ...] = ()
     """Backups that failed verification since the last one that passed."""
     new_timeline: TimelineSummary | None = None
+    """A recent timeline that began because the history changed, and not by balsadm's own restore."""
     is_target_full: bool = False
     is_cluster_behind: bool = False
     """The cluster's revision is lower than a stored one: it lost data or was restored."""
@@ -148,7 +150,10 @@ class BackupHealth:
 
 
 def backup_health(settings: BackupSettings, revision: int, archive: Archive | None = None) -> BackupHealth:
-    """`revision` is the cluster's current revision, or 0 if that is unknown. Raises Problem if the target fails."""
+    """Read a target and compare it with the cluster. Raises Problem if the target fails.
+
+    `revision` is the cluster's current revision, or 0 if that is unknown.
+    """
     archive = archive or settings.recent_archive(patient=False)
     is_full, keys = is_target_full(settings, archive), settings.readable_keys()
     max_lag_s = settings.max_lag_s(archive.target.url)
@@ -235,7 +240,7 @@ def _end_ms(stored: StoredTimeline) -> int:
 
 
 def _of_other_cluster(history: ClusterHistory, health: BackupHealth) -> BackupHealth:
-    """Its revisions say nothing about this cluster, and restoring it is no remedy."""
+    """The health of backups that belong to another cluster: their revisions say nothing about this one."""
     facts = {"url": redact(history.url), "addresses": ", ".join(history.timelines[-1].timeline.addresses)}
     finding = Finding(
         id="backups-of-other-cluster", about=health.cluster, severity="error", remedy=PROTECT, facts=facts
@@ -246,7 +251,7 @@ def _of_other_cluster(history: ClusterHistory, health: BackupHealth) -> BackupHe
 def _with_newest_segment(
     settings: BackupSettings, archive: Archive, history: ClusterHistory, health: BackupHealth
 ) -> BackupHealth:
-    """A segment's name does not show its key, so the newest one that `restore latest` needs is tried."""
+    """Add a finding if this machine's key cannot open the newest segment. A segment's name does not show its key."""
     point = furthest(history.current) if history.current else None
     if point is None or not point.chain.segments or health.lacks_key or health.other_key_backup:
         return health
@@ -263,12 +268,13 @@ def _with_newest_segment(
 
 
 def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealth) -> BackupHealth:
+    """Add the guards, and the findings about them, the stored policy and the recovery sheet."""
     target, session, now = archive.target, settings.session, time.time()
     guards = without_succeeded(read_guards(target, session.connection.name, archive.items), now)
     generation = load_generation(target, session.connection.name, archive.items)
-    findings = [*policy_findings(generation, own_table(settings), guards, target.url, now)]
+    added = [*policy_findings(generation, own_table(settings), guards, target.url, now)]
     # What concerns a guard as a whole is reported once, for the first target.
-    findings += [
+    added += [
         own
         for own in guard_findings(guards, session.connection.user_name, now)
         if not settings.is_copy or own.id == "guard-failing"
@@ -276,7 +282,7 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
     if not settings.is_copy and (path := stale_sheet(session)):
         # This host's guard rewrites it with its next check, and sends an alert if it cannot.
         is_pending = any(guard.host == socket.gethostname() and guard.is_running(now) for guard in guards)
-        findings.append(
+        added.append(
             Finding(id=STALE_SHEET, severity="info" if is_pending else "warning", remedy=PROTECT, facts={"path": path})
         )
     # A running archiver knows why it is behind. Without one, `protect` starts one.
@@ -284,11 +290,11 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
     own = [replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings]
     if generation.updates_for(own_table(settings)):  # It is this host's key that is wrong, not that of the backups.
         own = [old for old in own if old.facts.get("cause") != "other-key"]
-    return replace(health, guards=tuple(guards), findings=(*own, *findings))
+    return replace(health, guards=tuple(guards), findings=(*own, *added))
 
 
 def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHealth:
-    """The secret key may be kept elsewhere, or from this user. Only a configured file that is gone is a finding."""
+    """Set `lacks_key`, and add a finding if the configured key file is gone. The key may be kept elsewhere."""
     if not (health.backups and health.backups[0].manifest.recipients):
         return health
     with suppress(Problem):
@@ -376,17 +382,7 @@ def assess(
     except Refusal as error:
         latest_revision, refusal = 0, error
     summaries = tuple(summarize(readable, stored) for stored in readable.timelines)
-    # A restore by balsadm is no news, and has dealt with the breaks before it.
-    since_restore = takewhile(lambda own: not own.timeline.is_restored, reversed(history.timelines))
-    unexpected = {own.label for own in since_restore if own.timeline.has_diverged}
-    diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
-    point = furthest(current)
-    stored_revision, stored_ms = current.timeline.start_revision, current.timeline.started_ms
-    if point:
-        stored_revision, stored_ms = point.revision, point.time_ms
-    if point is None or current.damaged_segments:  # Segments that cannot be restored are still stored in time.
-        ends = [(segment.last, segment.time_ms) for segment in current.listed_segments]
-        stored_revision, stored_ms = max([(stored_revision, stored_ms), *ends])
+    stored_revision, stored_ms = _stored_end(current)
     lag_revisions = max(0, revision - stored_revision)
     is_reset = current.timeline.is_emptied and revision < current.timeline.parent_revision
     health = replace(
@@ -406,7 +402,7 @@ def assess(
         lag_s=max(0.0, now - stored_ms / 1000) if lag_revisions else 0.0,
         stored_ms=stored_ms,
         failed_verifications=tuple(_failed_verifications(current)),
-        new_timeline=diverged[-1] if diverged else None,
+        new_timeline=_unexpected_timeline(history, summaries, now),
         is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
     )
     if health.is_cluster_behind:
@@ -415,7 +411,27 @@ def assess(
     return replace(health, findings=tuple(_findings(history, health, now)))
 
 
+def _stored_end(current: StoredTimeline) -> tuple[int, int]:
+    """The last stored revision of a timeline, and its time in milliseconds."""
+    point = furthest(current)
+    end = (point.revision, point.time_ms) if point else (current.timeline.start_revision, current.timeline.started_ms)
+    if point is None or current.damaged_segments:  # Segments that cannot be restored are still stored in time.
+        return max([end, *((segment.last, segment.time_ms) for segment in current.listed_segments)])
+    return end
+
+
+def _unexpected_timeline(
+    history: ClusterHistory, summaries: Sequence[TimelineSummary], now: float
+) -> TimelineSummary | None:
+    # A restore by balsadm is no news, and has dealt with the breaks before it.
+    since_restore = takewhile(lambda own: not own.timeline.is_restored, reversed(history.timelines))
+    unexpected = {own.label for own in since_restore if own.timeline.has_diverged}
+    diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
+    return diverged[-1] if diverged else None
+
+
 def _is_lagging(current: StoredTimeline, health: BackupHealth, now: float, max_lag_s: float) -> bool:
+    """Whether the target is further behind the cluster than `max-lag` explains."""
     if max_lag_s <= _RECHECK_S_MAX:
         return health.lag_s > LAG_WARNING_S
     # The changes may have begun just now, after an idle period that is recorded only with each heartbeat.

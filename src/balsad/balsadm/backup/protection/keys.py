@@ -31,6 +31,7 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
     if flags.get("unencrypted"):
         policy.pop("recipients", None)
     elif not policy.get("recipients") and (flags.get("encrypt") or flags.get("identity")):
+        # Turn encryption on, with an existing key file if there is one.
         path = policy.setdefault("identity", default_path)
         if path == default_path and not os.path.lexists(path) and not flags.get("identity"):
             return _create_key(policy, default_path)
@@ -38,6 +39,7 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
         if not policy["recipients"]:
             raise Problem("protect-ssh-identity", code=USAGE, path=path)
     elif policy.get("recipients") and "identity" not in flags:
+        # Look for a secret key on this host that fits the recipients.
         candidates = [policy.pop("identity", "")] if is_adopted else []
         for path in filter(None, (*candidates, default_path)):
             with suppress(KeyFileUnusable):
@@ -51,7 +53,7 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
 
 
 def _create_key(policy: Table, path: str) -> FileChange:
-    """The earlier secret keys follow the new one in its file, because earlier backups need them."""
+    """Make a new key the policy's only recipient. Its file retains the earlier secret keys, for earlier backups."""
     text, recipient = new_identity()
     for earlier in dict.fromkeys(filter(os.path.lexists, (path, policy.get("identity", path)))):
         if public_keys(earlier):

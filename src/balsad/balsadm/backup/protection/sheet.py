@@ -64,7 +64,7 @@ def recovery_sheet(text: Texts, cluster: KnownCluster, memberships: Sequence[Mem
     if len(stores) > 1:
         lines += [text("sheet.newer"), *_indented(_listings(stores)), ""]
     for store in stores:
-        commands = _commands(cluster, store, endpoints)
+        commands = _restore_commands(cluster, store, endpoints)
         lines += [text("sheet.restore", url=redact(store["target"])), *_indented(commands), ""]
     lines += [text("sheet.at"), "", text("sheet.rehearse"), *_indented(_rehearsal(cluster, policy, endpoints))]
     return FileChange(sheet_path(cluster), "\n".join(lines) + "\n", PUBLIC_FILE)
@@ -104,6 +104,7 @@ def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]
 
 
 def _exports(store: Mapping[str, Any]) -> Iterator[str]:
+    """The `export` line of the variables that a target needs, with `...` for each secret; nothing without any."""
     kind, public = kind_of_store(store), public_policy(store)
     variables = [f"{setting.variables[0]}=..." for setting in kind.credentials if store.get("credentials") != INSTANCE]
     for setting in kind.named(Value.ADDRESS):
@@ -139,7 +140,10 @@ def second_guard_user(session: ClusterSession, cluster: KnownCluster) -> str:
 
 
 def second_guard_command(cluster: KnownCluster, location: str, user: str = "") -> str:
-    """For another member's host. It takes the policy from the target, and the channels from the file at `location`."""
+    """The `protect` command that starts a guard on another member's host.
+
+    That guard takes the policy from the target, and the notification channels from the cluster file at `location`.
+    """
     store = cluster.backup
     public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
     exported = (f"{own.name}={public[own.name]}" for own in addresses if own.variables and own.name in public)
@@ -167,7 +171,7 @@ def _listings(stores: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 
 
 def _rehearsal(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
-    """These commands write neither to the target nor to the cluster. The endpoints select its backups."""
+    """Commands that test a restore and write neither to the target nor to the cluster."""
     yield from _exports(store)
     flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
     yield command_line("balsadm", "restore", "latest", *flags, "--to-dir", _REHEARSAL_DIR)
@@ -175,7 +179,7 @@ def _rehearsal(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Seque
     yield command_line("rm", "-r", _REHEARSAL_DIR)
 
 
-def _commands(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
+def _restore_commands(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
     yield from _exports(store)
     flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
     for name in ("cacert", "cert", "key", "user"):

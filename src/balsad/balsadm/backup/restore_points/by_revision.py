@@ -1,4 +1,8 @@
-"""The resolver's rules for revisions: which timeline and files hold one, and what is lost if none do."""
+"""The resolver's rules for revisions: which timeline and files hold one, and what is lost if none do.
+
+A `RestorePoint` is a full backup (a *base*) and the segments that extend it to a revision. A `Refusal` is raised for a
+request that cannot be met exactly, and carries the nearest point as an alternative. See resolver.py.
+"""
 
 from __future__ import annotations
 
@@ -56,6 +60,7 @@ def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeli
             raise Refusal(
                 "revision-in-other-timeline", other, revision=revision, timeline=stored.label, current=current
             )
+        # Before a break without a revision bump, the same numbers may stand for other data.
         start = timeline.start_revision or min((base.revision for base in stored.bases), default=0)
         if (timeline.has_diverged or timeline.reason == Reason.LEGACY) and start - revision < _REVISION_BUMP:
             is_unambiguous = False
@@ -77,6 +82,7 @@ def can_restore(stored: StoredTimeline, revision: int) -> bool:
 
 
 def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
+    """The point of a revision in one timeline. Raises Refusal with the nearest point, or Problem if there is none."""
     segments = stored.usable_segments
     try:
         return RestorePoint(stored, chain_to(stored.bases, segments, revision))

@@ -3,7 +3,8 @@
     the cluster had reached the revision by then      a segment, a full backup, or the start of the timeline
     it had not yet left it                            the time of the next change, or a later observation
 
-Times are those of the members' clocks, with a resolution of TIME_TOLERANCE_MS.
+Times are those of the members' clocks, with a resolution of TIME_TOLERANCE_MS. A `Moment` says when a revision was
+first seen. A `Reached` is the revision of a time, which may have been any up to its `unsure`, unless that is 0.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import format_local_time
 
 _CLOCK_DOUBT_MS: Final = 3_600_000
+"""The least time for which stored times stay ambiguous after they have run backwards."""
 
 ReadMoments = Callable[[StoredTimeline, Segment], Sequence[Moment]]
 
@@ -56,7 +58,10 @@ ReadMoments = Callable[[StoredTimeline, Segment], Sequence[Moment]]
 def at_time(
     history: ClusterHistory, selected: StoredTimeline | None, request: Request, read_moments: ReadMoments
 ) -> ExactPoint:
-    """Raises Refusal, or another Problem for a time before the first timeline."""
+    """The point of `request.time_ms`, within the `selected` timeline if there is one.
+
+    Raises Refusal, or another Problem for a time before the first timeline.
+    """
     time_ms = request.time_ms
     assert time_ms is not None
     candidates = history.timelines if selected is None else (selected,)
@@ -72,7 +77,7 @@ def at_time(
         raise Refusal("timeline-record-damaged", point, timeline=newer[-1], url=history.url)
     evidence = _evidence(history, stored, reached, time_ms)
     if evidence is None:
-        if point.stored is stored and not _is_followed(stored, reached.revision):
+        if point.stored is stored and not _has_next_revision(stored, reached.revision):
             _check_nothing_lost(history, point, time_ms)
         raise _unconfirmed(history, stored, reached, point)
     if request.needs_users and point.stored is stored:
@@ -98,14 +103,16 @@ def _point_of(history: ClusterHistory, stored: StoredTimeline, reached: Reached,
     raise Refusal("time-without-backup", alternative, timeline=stored.label)
 
 
-def _is_followed(stored: StoredTimeline, revision: int) -> bool:
+def _has_next_revision(stored: StoredTimeline, revision: int) -> bool:
+    """Whether a usable segment has the next revision."""
     return any(segment.first <= revision + 1 <= segment.last for segment in stored.usable_segments)
 
 
 def _evidence(history: ClusterHistory, stored: StoredTimeline, reached: Reached, time_ms: int) -> Evidence | None:
+    """What shows that the cluster was still at the reached revision at `time_ms`; None if nothing does."""
     if time_ms == reached.time_ms:
         return Evidence.UNCHANGED
-    if _is_followed(stored, reached.revision) and not _unproved_backups_ms(stored, reached):
+    if _has_next_revision(stored, reached.revision) and not _unproved_backups_ms(stored, reached):
         if not reached.unsure or time_ms <= reached.complete_ms + TIME_TOLERANCE_MS:
             return Evidence.NEXT_CHANGE
     if time_ms <= last_seen_ms(history, stored, reached) + TIME_TOLERANCE_MS:
@@ -122,9 +129,11 @@ def last_seen_ms(history: ClusterHistory, stored: StoredTimeline, reached: Reach
         if (child.timeline.parent, child.timeline.parent_revision) == (stored.timeline.id, revision):
             times.append(child.timeline.parent_complete_ms)
     # Once the cluster has left a revision, only a restore takes it there again.
-    left = [seen.time_ms for seen in stored.all_observations if seen.revision != revision]
-    left += [segment.time_ms for segment in stored.segments if segment.last > revision]
-    limits = [time_ms + CLOCK_TOLERANCE_MS for time_ms in left if time_ms > reached.time_ms + CLOCK_TOLERANCE_MS]
+    seen_elsewhere_ms = [seen.time_ms for seen in stored.all_observations if seen.revision != revision]
+    seen_elsewhere_ms += [segment.time_ms for segment in stored.segments if segment.last > revision]
+    limits = [
+        time_ms + CLOCK_TOLERANCE_MS for time_ms in seen_elsewhere_ms if time_ms > reached.time_ms + CLOCK_TOLERANCE_MS
+    ]
     limit_ms = min([NO_LIMIT, *limits, *_unproved_backups_ms(stored, reached)])
     return max((time_ms for time_ms in times if time_ms < limit_ms), default=0)
 
@@ -132,7 +141,7 @@ def last_seen_ms(history: ClusterHistory, stored: StoredTimeline, reached: Reach
 def _unproved_backups_ms(stored: StoredTimeline, reached: Reached) -> list[int]:
     """The times of later full backups that have the same revision, but possibly of another history."""
     revision = reached.revision
-    if _is_followed(stored, revision - 1) and _is_followed(stored, revision):
+    if _has_next_revision(stored, revision - 1) and _has_next_revision(stored, revision):
         return []  # An archiver has proved continuity.
     same = [backup.manifest for backup in reversed(stored.backups) if backup.manifest.revision == revision]
     times, known_hash = [], None
@@ -145,6 +154,7 @@ def _unproved_backups_ms(stored: StoredTimeline, reached: Reached) -> list[int]:
 
 
 def _unconfirmed(history: ClusterHistory, stored: StoredTimeline, reached: Reached, point: RestorePoint) -> Refusal:
+    """The refusal for a time without evidence, with the most specific cause."""
     revision = reached.revision
     time = format_local_time(max(reached.time_ms, last_seen_ms(history, stored, reached)) / 1000)
     later = [seen.revision for seen in stored.all_observations if seen.revision > revision]
@@ -188,7 +198,7 @@ def _revision_at(stored: StoredTimeline, time_ms: int, read_moments: ReadMoments
     if timeline.start_revision:
         known.append(Reached(timeline.start_revision, timeline.started_ms))
     by_segments = _refine(stored, max(known, key=_by_revision, default=None), time_ms, read_moments)
-    if by_segments is not None and not by_segments.unsure and _is_followed(stored, by_segments.revision):
+    if by_segments is not None and not by_segments.unsure and _has_next_revision(stored, by_segments.revision):
         if not _unproved_backups_ms(stored, by_segments):
             return by_segments
     backups = [Reached(base.revision, base.time_ms) for base in stored.bases if base.time_ms <= time_ms]
@@ -228,6 +238,7 @@ class ClockStep:
 
 
 def ambiguous_times(timelines: Sequence[StoredTimeline]) -> Iterator[ClockStep]:
+    """The places where the stored times run backwards by more than two clocks may differ."""
     points: list[tuple[StoredTimeline, int, int]] = []
     for stored in timelines:
         times = [(segment.last, segment.time_ms) for segment in stored.segments]

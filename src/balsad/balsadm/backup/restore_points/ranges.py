@@ -54,6 +54,7 @@ def _overlaps(ranges: Iterable[Span], others: Sequence[Span]) -> Iterator[Span]:
 
 
 def _times_of_keys(history: ClusterHistory, stored: StoredTimeline) -> Iterator[Span]:
+    """The periods whose keys can be restored, whether or not their users are known."""
     for chain in longest_chains(stored.bases, stored.usable_segments):
         base = chain.base
         whole = [segment for segment in chain.segments if segment.last <= chain.revision]
@@ -62,6 +63,7 @@ def _times_of_keys(history: ClusterHistory, stored: StoredTimeline) -> Iterator[
 
 
 def _excluded_times(history: ClusterHistory, stored: StoredTimeline) -> Iterator[tuple[int, int]]:
+    """The periods that the resolver refuses in this timeline, each as the times just before and just after it."""
     for delay in stored.delays:
         yield delay.since_ms, delay.time_ms
     for step in ambiguous_times(history.timelines):

@@ -57,6 +57,7 @@ from balsad.balsadm.backup.restore_points.users import (
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 
 _V2_DOUBT_MS: Final = 7 * 86_400_000
+"""How long `latest` is refused after a cluster with v2 keys was emptied."""
 
 
 def _no_moments(_stored: StoredTimeline, _segment: Segment) -> Sequence[Moment]:
@@ -147,7 +148,7 @@ def _lost_histories(history: ClusterHistory, selected: StoredTimeline) -> list[R
 
 
 def _has_few_keys(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
-    """A few keys that change often take an emptied cluster past its old revision."""
+    """Whether a timeline has less than half the keys of an earlier one. A few busy keys soon pass its revision."""
     keys, earlier_keys = stored.backups[0].manifest.keys, earlier.backups[0].manifest.keys
     return keys is not None and earlier_keys is not None and 2 * keys < earlier_keys
 

@@ -79,24 +79,9 @@ def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[s
     names = {backup.name for backup in history.backups if now - backup.manifest.taken <= keep.within}
     branches = history.branches()
     for rule, period_format in _PERIOD_FORMATS.items():
-        newest: dict[tuple[str, int], str] = {}
-        for number, branch in enumerate(branches):
-            for backup in _by_preference(branch):
-                period = backup.manifest.taken.astimezone(UTC).strftime(period_format)
-                newest.setdefault((period, number), backup.name)
-        periods = sorted({period for period, _ in newest}, reverse=True)[: getattr(keep, rule)]
-        names |= {name for (period, _), name in newest.items() if period in periods}
+        names |= _newest_of_periods(branches, period_format, count=getattr(keep, rule))
     for branch in branches:
-        backups = _by_preference(branch)
-        verified = [backup for backup in backups if backup.state == "proven"]
-        names |= {backup.name for backup in (verified or backups)[:1]}
-        # v2 keys can vanish without a break, for example if the members no longer serve that API.
-        for backup in [backup for backup in backups if backup.manifest.v2][:1]:
-            if not keep.replaced or now - backup.manifest.taken <= keep.replaced:
-                names.add(backup.name)
-        if end := next(filter(None, map(furthest, reversed(branch))), None):
-            names.add(end.chain.base.name)
-            names |= {base.name for base in users_periods(end.stored)[-1].bases[:1]}
+        names |= _needed_by_branch(branch, keep, now)
     for stored in history.timelines:
         if keep.changes:
             names.update(_window_bases(stored, int((now - keep.changes).timestamp() * 1000)))
@@ -104,6 +89,32 @@ def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[s
             names |= {source.chain.base.name, source.chain.users_base.name}
     # Without the newest backup, even a failed one, the resolver could not tell that the end of a branch lacks data.
     return names | {backup.name for branch in branches for backup in branch[-1].backups[:1]}
+
+
+def _newest_of_periods(branches: Sequence[Sequence[StoredTimeline]], period_format: str, *, count: int) -> set[str]:
+    """Each branch's best backup in each of the last `count` periods that have a backup."""
+    newest: dict[tuple[str, int], str] = {}
+    for number, branch in enumerate(branches):
+        for backup in _by_preference(branch):
+            period = backup.manifest.taken.astimezone(UTC).strftime(period_format)
+            newest.setdefault((period, number), backup.name)
+    periods = sorted({period for period, _ in newest}, reverse=True)[:count]
+    return {name for (period, _), name in newest.items() if period in periods}
+
+
+def _needed_by_branch(branch: Sequence[StoredTimeline], keep: Keep, now: datetime) -> set[str]:
+    """A branch's last verified backup, its last one with v2 keys, and those that its end is restored from."""
+    backups = _by_preference(branch)
+    verified = [backup for backup in backups if backup.state == "proven"]
+    names = {backup.name for backup in (verified or backups)[:1]}
+    # v2 keys can vanish without a break, for example if the members no longer serve that API.
+    for backup in [backup for backup in backups if backup.manifest.v2][:1]:
+        if not keep.replaced or now - backup.manifest.taken <= keep.replaced:
+            names.add(backup.name)
+    if end := next(filter(None, map(furthest, reversed(branch))), None):
+        names.add(end.chain.base.name)
+        names |= {base.name for base in users_periods(end.stored)[-1].bases[:1]}
+    return names
 
 
 def _without_expired_branches(history: ClusterHistory, keep: Keep, now: datetime) -> ClusterHistory:
@@ -166,7 +177,7 @@ def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms:
 
 
 def expired_records(stored: StoredTimeline, removed: Collection[Segment], before_ms: int) -> list[Record]:
-    """Those that describe the time before the first full backup that is still needed.
+    """The observations and delays from before the first full backup that is still needed.
 
     `removed` are the segments that expire with them.
     """

@@ -65,18 +65,18 @@ def _belongs(base: Base, period: UsersPeriod) -> bool:
 
 
 def with_last_users(point: RestorePoint) -> RestorePoint:
-    """Raises UnknownUsersError."""
+    """The point, with the users that its timeline had last. Raises UnknownUsersError."""
     return _with_users(point, users_periods(point.stored)[-1:])
 
 
 def with_users_of_revision(point: RestorePoint) -> RestorePoint:
-    """If users changed while the revision stayed, the last stored ones count. Raises UnknownUsersError."""
+    """The point, with the users of its revision; the last stored ones if it had several. Raises UnknownUsersError."""
     periods = users_periods(point.stored)
     return _with_users(point, [period for period in periods if period.span.first <= point.revision <= period.span.last])
 
 
 def with_users_of_time(point: RestorePoint, time_ms: int) -> RestorePoint:
-    """Raises UnknownUsersError."""
+    """The point, with the users that the cluster had at a time. Raises UnknownUsersError."""
     started = [period for period in users_periods(point.stored) if period.span.first_ms <= time_ms]
     return _with_users(point, [period for period in started[-1:] if time_ms <= period.span.last_ms + TIME_TOLERANCE_MS])
 
@@ -91,6 +91,7 @@ def check_users_unchanged(source: RestorePoint, restored: StoredTimeline) -> Non
 
 
 def _with_users(point: RestorePoint, periods: Sequence[UsersPeriod]) -> RestorePoint:
+    """Take the users from a backup of the last of these periods that has one. Raises UnknownUsersError if none has."""
     base = point.chain.base
     for period in reversed(periods):
         if period.bases:

@@ -38,7 +38,7 @@ class InstalledJob:
 
 
 def installed_jobs(cluster: KnownCluster) -> Iterator[InstalledJob]:
-    """Not those of a cluster with the same name in another cluster file."""
+    """The jobs of a cluster, parsed from their units; not those of a cluster of that name in another cluster file."""
     for kind in JobKind:
         path = Path(systemd.UNITS, systemd.unit_name(Job(kind=kind, cluster=cluster), ".service"))
         with suppress(OSError, ValueError, Problem):

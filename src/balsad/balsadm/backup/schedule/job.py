@@ -77,6 +77,7 @@ class Interval:
 
 
 def _step(count: int, first: int, last: int) -> str:
+    """The crontab field for every `count`th value from `first` to `last`."""
     if first:
         return f"{first}-{last}/{count}"
     return "*" if count == 1 else f"*/{count}"

@@ -61,7 +61,10 @@ _HEADER: Final = """\
 
 
 class Manifests:
-    """`secret` names an existing Secret. Unless `is_separate`, the workload comes with its own. Raises Problem."""
+    """The manifests of one job. Raises Problem.
+
+    `secret` names an existing Secret. With `is_separate`, `workload` refers to the Secret instead of including it.
+    """
 
     def __init__(self, job: Job, statefulset: StatefulSet | None, secret: str, *, is_separate: bool) -> None:
         if not job.target_url:

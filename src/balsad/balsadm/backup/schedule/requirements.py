@@ -39,33 +39,37 @@ class Requirements:
 def find_requirements(
     cluster: KnownCluster, stores: Sequence[Mapping[str, Any]], environ: Mapping[str, str], *, calls_webhooks: bool
 ) -> Requirements:
-    """`stores` are the settings of each target."""
-    names: list[str] = []
-    paths = ["BALSAD_CONFIG", "BALSAD_STATE_DIR"]
+    """Select the variables of `environ` that a job needs. `stores` are the settings of each target."""
+    value_variables: list[str] = []
+    path_variables = ["BALSAD_CONFIG", "BALSAD_STATE_DIR"]
     needs_home = needs_agent = False
     for store in stores:
         kind = kind_of_store(store)
-        names += [name for own in kind.named(Value.ADDRESS) if not store.get(own.name) for name in own.variables]
-        paths += [own.variables[0] for own in kind.credentials_from_environment(store) if own.value is Value.FILE]
+        value_variables += [
+            name for own in kind.named(Value.ADDRESS) if not store.get(own.name) for name in own.variables
+        ]
+        path_variables += [
+            own.variables[0] for own in kind.credentials_from_environment(store) if own.value is Value.FILE
+        ]
         login_files = [own.variable for own in kind.login_files if store.get(own.setting)]
-        paths += login_files
+        path_variables += login_files
         needs_home |= bool(kind.ssh_key or login_files)
         needs_agent |= bool(kind.ssh_key) and not store.get(kind.ssh_key)
     if calls_webhooks or any(kind_of_store(store).is_object_store for store in stores):
-        names += [*_PROXIES, CA_DIRECTORY]
-        paths.append(CA_FILE)
+        value_variables += [*_PROXIES, CA_DIRECTORY]
+        path_variables.append(CA_FILE)
     kubernetes = cluster.settings.get("kubernetes", {})
     if kubernetes:
-        names.append("PATH")  # for kubectl and its login plugins
+        value_variables.append("PATH")  # for kubectl and its login plugins
     is_user_file = not environ.get("BALSAD_CONFIG") and cluster.path != SYSTEM_FILE
     if is_user_file:
-        paths.append("XDG_CONFIG_HOME")
+        path_variables.append("XDG_CONFIG_HOME")
     if is_user_file or kubernetes or needs_home:
-        paths.append("HOME")
+        path_variables.append("HOME")
 
-    variables = {name: os.path.abspath(environ[name]) for name in paths if environ.get(name)}
+    variables = {name: os.path.abspath(environ[name]) for name in path_variables if environ.get(name)}
     secrets = {name: environ[name] for store in stores for name in credential_variables(store) if environ.get(name)}
-    for name in names:
+    for name in value_variables:
         value = environ.get(name, "")
         # A proxy is often written without a scheme, and its user name may be a token.
         if "@" in value or has_credentials(value):

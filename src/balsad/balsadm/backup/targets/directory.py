@@ -40,7 +40,7 @@ def open_directory(url: str, *_: object, patient: bool = True) -> DirectoryTarge
 
 
 class DirectoryTarget(MountedTarget):
-    """See `Target`."""
+    """Implements `Target`. Without `patient`, the first request fails after RESPONSE_S if the mount hangs."""
 
     def __init__(self, path: str, *, patient: bool = True) -> None:
         self.path = os.path.abspath(path)

@@ -64,17 +64,21 @@ def open_objects(
     from obstore import store
     from obstore.exceptions import BaseError
 
-    kind: Any = {"s3": store.S3Store, "gs": store.GCSStore, "az": store.AzureStore}[scheme]
+    store_class: Any = {"s3": store.S3Store, "gs": store.GCSStore, "az": store.AzureStore}[scheme]
     endpoint = str(options.get("endpoint") or options.get("base_url") or "")
-    connect, whole = ("10s", "300s") if patient else ("2s", "4s")
-    client = {"connect_timeout": connect, "timeout": whole, "allow_http": endpoint.startswith("http:")}
+    connect_timeout, request_timeout = ("10s", "300s") if patient else ("2s", "4s")
+    client = {
+        "connect_timeout": connect_timeout,
+        "timeout": request_timeout,
+        "allow_http": endpoint.startswith("http:"),
+    }
 
     def make(*, retries: bool = True, **more: Any) -> Any:
         all_options = {**options, **more}
         place: dict[str, Any] = {"prefix": prefix.strip("/") or None, "client_options": client}
         place["retry_config"] = (_RETRY if patient else _QUICK_RETRY) if retries else {"max_retries": 0}
         try:
-            return kind(bucket, **place, **all_options)
+            return store_class(bucket, **place, **all_options)
         except BaseError as error:
             # obstore has only parsed the settings; it has sent no request yet.
             if "No CA certificates" in str(error):
@@ -185,7 +189,7 @@ def profile_text(name: str, environ: Mapping[str, str]) -> str:
 
 
 def gcs_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, Any]:
-    """The same for Google: a service account's file. Raises Problem."""
+    """obstore's options for Google Cloud Storage, with a service account's file. Raises Problem."""
     options: dict[str, Any] = {"base_url": settings["endpoint"]} if settings.get("endpoint") else {}
     if settings.get("credentials") == INSTANCE:
         return options
@@ -197,7 +201,7 @@ def gcs_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, str
 
 
 def azure_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, Any]:
-    """The same for Azure: a storage account and its key. Raises Problem."""
+    """obstore's options for Azure, with a storage account and its key. Raises Problem."""
     account = settings.get("account") or environ.get("AZURE_STORAGE_ACCOUNT_NAME")
     options: dict[str, Any] = {"account_name": account}
     if settings.get("endpoint"):
@@ -214,7 +218,7 @@ def azure_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, s
 
 
 class ObjectTarget:
-    """See `Target`."""
+    """Implements `Target` for a bucket. Without `patient`, failed requests are given up early."""
 
     def __init__(
         self,
@@ -400,10 +404,10 @@ class ObjectTarget:
 
 _WANTS_CHECKSUM: Final = re.compile(r"400 Bad Request.*(checksum|Content-MD5)", re.DOTALL | re.IGNORECASE)
 _IS_FULL: Final = re.compile(r"QuotaExceeded|storage cap exceeded", re.IGNORECASE)
-_PASSING_STATUSES: Final = ("408", "429", "500", "502", "503", "504")
+_TRANSIENT_STATUSES: Final = ("408", "429", "500", "502", "503", "504")
 _WANTS_VIRTUAL_HOST: Final = re.compile(r"DomainForbidden|virtual.hosted", re.IGNORECASE)
 _STATUS: Final = re.compile(r"status code: (\d+)([ \w-]*)")
-_ASKED: Final = re.compile(r"Error performing [A-Z]+ (\w+://[^/\s]+).*? - (?:HTTP error: )?", re.DOTALL)
+_FAILED_REQUEST: Final = re.compile(r"Error performing [A-Z]+ (\w+://[^/\s]+).*? - (?:HTTP error: )?", re.DOTALL)
 _MESSAGE: Final = re.compile(r"""<Message>([^<\n]+)|"message": ?"([^"]+)""")
 
 
@@ -411,13 +415,13 @@ def _is_network_fault(error: BaseException | None) -> bool:
     from obstore.exceptions import GenericError
 
     status = _STATUS.search(str(error))
-    return isinstance(error, GenericError) and (status is None or status[1] in _PASSING_STATUSES)
+    return isinstance(error, GenericError) and (status is None or status[1] in _TRANSIENT_STATUSES)
 
 
 def _summary(error: Exception) -> str:
     """An error of obstore as one line, without the XML and debug output."""
     text = str(error).split("\n\nDebug source")[0].strip()
-    request, status, message = _ASKED.search(text), _STATUS.search(text), _MESSAGE.search(text)
+    request, status, message = _FAILED_REQUEST.search(text), _STATUS.search(text), _MESSAGE.search(text)
     if request and status:
         status_text = f"{status[1]}{status[2]}".strip()
         first = (message[1] or message[2]).partition(". ")[0].rstrip(".") if message else ""

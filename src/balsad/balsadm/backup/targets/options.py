@@ -15,7 +15,11 @@ from balsad.balsadm.config.target_kinds import SETTINGS, TargetKind, Value
 def with_options(
     store: Mapping[str, Any], options: Mapping[str, str], flag: str, kind: TargetKind, *, drops_login: bool = False
 ) -> dict[str, Any]:
-    """An empty option removes its setting. One that selects a way to authenticate removes the other ways."""
+    """A target's settings with the options applied. An empty option removes its setting.
+
+    A *login* is a group of settings that authenticate together. An option of one login removes the others, and
+    `drops_login` removes them even without such an option. `flag` is the option's name in messages.
+    """
     chosen = [login for login in kind.logins if any(options.get(name) for name in login)]
     if chosen or drops_login:
         kept = {name for login in chosen for name in login if SETTINGS[name].value is not Value.SECRET}
@@ -29,6 +33,7 @@ def with_options(
 
 
 def parse_options(texts: Iterable[str], flag: str, kind: TargetKind) -> dict[str, str]:
+    """Validate each NAME=VALUE against the settings of a kind of target. Secrets are refused; paths become absolute."""
     known = {setting.name: setting for setting in kind.settings if setting.value is not Value.SECRET}
     options = {}
     for text in texts:

@@ -33,6 +33,8 @@ from balsad.balsadm.backup.verification.verify import verified_hash
 
 @dataclass(slots=True)
 class ChainVerdict:
+    """Whether the full backup `before` and the revisions `first` to `last` reproduce the next full backup."""
+
     before: str
     first: int
     last: int

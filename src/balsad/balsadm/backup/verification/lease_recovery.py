@@ -1,4 +1,8 @@
-"""The leases of a restored db: those of the last list or full backup before its point, corrected by the keys."""
+"""Decides which leases a restore to a point between two full backups gets, and their TTLs. restore.py calls it.
+
+A watch reports neither grants nor revocations, so the archiver stores a list of all leases now and then (a
+`LeaseList`). The leases are those of the last list or full backup before the point, corrected by the restored keys.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,7 @@ class LeaseUse:
 
 
 def read_lease_use(view: View, after_revision: int) -> LeaseUse:
-    """Only deletions after `after_revision` count."""
+    """Replay the rows of a db to find which leases have keys. Only deletions after `after_revision` count."""
     leased: dict[bytes, int] = {}
     deleted: set[int] = set()
     for name, value in rows_after(view, 0):
@@ -77,7 +81,7 @@ def read_lists(store: ChangeStore, point: RestorePoint, on_unreadable: Callable[
 
 
 def nearest_lists(lists: Iterable[LeaseList], chain: Chain, time_ms: int | None) -> NearestLists:
-    """Without a time, the last list of the chain's revision counts."""
+    """The lists just before and after a point. Without a time, the last list of the chain's revision counts."""
     before, after, base = None, None, chain.base
     for listed in lists:
         if listed.last <= chain.revision and (time_ms is None or listed.time_ms <= time_ms):

@@ -144,6 +144,7 @@ def _check_same_history(backend: Backend, store: ChangeStore, chain: Chain) -> N
 
 
 def _has_change(backend: Backend, base: Base, data: bytes, change: Change, place: int) -> bool:
+    """Whether the db has the row of a change, or may have compacted it. `place` is its position in its revision."""
     name = schema.encode_revision(change.revision, place)
     put, deletion = backend.get(schema.KEY, name), backend.get(schema.KEY, name + b"t")
     if put is None and deletion is None:
@@ -158,16 +159,16 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
     """Add the changes of the segments, up to the chain's revision."""
     built = Built(chain.revision)
     ttls: dict[int, int] = {}
-    leased: dict[bytes, int] = {}
+    leased: dict[bytes, int] = {}  # by key: the lease of its last change
     last = chain.base.revision
     rows = backend.pending_of(schema.KEY)
     size = 0
     for segment, data in store.read_all(chain.segments):
-        revision, place, begin = 0, 0, last
+        revision, place, added_until = 0, 0, last
         try:
             ttls.update(lease_ttls(data))
             for change in whole_changes(segment, data):
-                if change.revision <= begin:
+                if change.revision <= added_until:
                     continue
                 if change.revision > chain.revision:
                     break

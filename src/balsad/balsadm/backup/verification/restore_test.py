@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 PREFIXES_MAX: Final = 2000
 NO_CHECKSUM: Final = "the snapshot does not end with its sha256 checksum"
 _STEPS: Final = 200
+"""How often a stage reports its progress, at most."""
 _EVERYTHING: Final = b"\0"
 _FULL: Final = os.strerror(errno.ENOSPC).lower()
 
@@ -201,19 +202,19 @@ async def examine(
         count = (await client.kv.get(_EVERYTHING, _EVERYTHING, count_only=True)).count
         missing = {}
         for prefix, wanted in expect.items():
-            there = (await client.kv.get(prefix, prefix=True, count_only=True)).count
-            if there < wanted:
-                missing[prefix] = [there, wanted]
+            present_count = (await client.kv.get(prefix, prefix=True, count_only=True)).count
+            if present_count < wanted:
+                missing[prefix] = [present_count, wanted]
         if read_all:
             await _read_all(client, count)
         contents = await _contents(client, count)
         compacted = await to_thread(live_compacted)
-        own = await client.maintenance.hash_kv(revision)
-        if max(0, own.compact_revision) < compacted <= revision:
+        restored_hash = await client.maintenance.hash_kv(revision)
+        if max(0, restored_hash.compact_revision) < compacted <= revision:
             # Meanwhile the cluster compacted; hashes are comparable at the same compaction only.
             await client.kv.compact(compacted, physical=True)
-            own = await client.maintenance.hash_kv(revision)
-        return RestoreTestResult(own.hash, own.compact_revision, count, missing, contents)
+            restored_hash = await client.maintenance.hash_kv(revision)
+        return RestoreTestResult(restored_hash.hash, restored_hash.compact_revision, count, missing, contents)
 
 
 def restore(path: str, data_dir: str, *, pages: bool) -> str:
@@ -248,7 +249,7 @@ def _check_hash(path: str) -> None:
 
 
 def _disable_auth(disk: Disk, path: str) -> None:
-    """Only the test reads this copy, and it has no password."""
+    """Turn authentication off in the restored copy: only the test reads it, and the test has no password."""
     from balsad.server.storage import schema
     from balsad.server.storage.backend import Backend
 
