@@ -36,27 +36,27 @@ async def differences(old: State, new: State, keys: Sequence[bytes] | bytes) -> 
 
     A key that was rewritten with the same value is not a difference, unless a lease would delete it.
     """
-    both: Iterator[bytes]
+    candidates: Iterator[bytes]
     before: Container[bytes]
     after: Container[bytes]
     if isinstance(keys, bytes):
         before = old_revisions = await old.keys(keys)
         after = new_revisions = await new.keys(keys)
-        both = (key for key, _ in groupby(heapq.merge(old_revisions, new_revisions)))
+        candidates = (key for key, _ in groupby(heapq.merge(old_revisions, new_revisions)))
         if old.source == new.source:
-            both = (key for key in both if old_revisions.get(key) != new_revisions.get(key))
+            candidates = (key for key in candidates if old_revisions.get(key) != new_revisions.get(key))
     else:
         before = after = set(keys)
-        both = iter(sorted(keys))
+        candidates = iter(sorted(keys))
     part_keys = FIRST_PAGE_KEYS
-    while part := list(islice(both, part_keys)):
-        was, now = await _load(old, part, before), await _load(new, part, after)
+    while part := list(islice(candidates, part_keys)):
+        old_values, new_values = await _load(old, part, before), await _load(new, part, after)
         for key in part:
-            found = Difference(key, was.get(key), now.get(key))
-            if not _is_same(found.old, found.new):
-                yield found
-        part_keys = next_page_keys(part_keys, [*was.values(), *now.values()], PART_KEYS)
-        del was, now  # release these values before the next ones are read
+            difference = Difference(key, old_values.get(key), new_values.get(key))
+            if not _is_same(difference.old, difference.new):
+                yield difference
+        part_keys = next_page_keys(part_keys, [*old_values.values(), *new_values.values()], PART_KEYS)
+        del old_values, new_values  # release these values before the next ones are read
 
 
 async def _load(state: State, keys: Sequence[bytes], candidates: Container[bytes]) -> dict[bytes, KeyValue]:

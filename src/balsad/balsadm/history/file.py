@@ -32,6 +32,7 @@ from balsad.server.storage.schema import encode_revision
 
 T = TypeVar("T")
 _REVISION_BYTES: Final = 17
+"""The length of a put's row name: the main revision (8 bytes), `_` and the sub revision. A deletion's adds `t`."""
 
 
 class FileState:
@@ -121,7 +122,7 @@ class FileState:
         mains: dict[bytes, int] = {}
         subs: dict[bytes, int] = {}
         with reading(self._path):
-            for key, row in self._pass(prefix):
+            for key, row in self._scan_rows(prefix):
                 subs.pop(key, None)
                 if len(row) > _REVISION_BYTES:
                     mains.pop(key, None)
@@ -143,11 +144,11 @@ class FileState:
 
     def _history(self, key: bytes, limit: int) -> list[Version]:
         with reading(self._path):
-            rows = [row for found, row in self._pass(key, whole=True) if found == key]
-        # A compaction may temporarily leave rows that are no longer readable.
-        gone = sum(1 for row in rows if int.from_bytes(row[:8], "big") <= self.compacted)
-        if gone:
-            rows = rows[gone if len(rows[gone - 1]) > _REVISION_BYTES else gone - 1 :]
+            rows = [row for row_key, row in self._scan_rows(key, whole=True) if row_key == key]
+        # A compaction may temporarily leave rows that are no longer readable. Only the last is, if it is a put.
+        compacted_count = sum(1 for row in rows if int.from_bytes(row[:8], "big") <= self.compacted)
+        if compacted_count:
+            rows = rows[compacted_count if len(rows[compacted_count - 1]) > _REVISION_BYTES else compacted_count - 1 :]
         return [
             Version(int.from_bytes(row[:8], "big"), None if len(row) > _REVISION_BYTES else self._read(row))
             for row in rows[: -limit - 1 : -1]
@@ -156,7 +157,9 @@ class FileState:
     async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
         """The newest deletions below a prefix whose keys can still be read."""
         with reading(self._path):
-            counts = Counter(int.from_bytes(row[:8]) for _, row in self._pass(prefix) if len(row) > _REVISION_BYTES)
+            counts = Counter(
+                int.from_bytes(row[:8]) for _, row in self._scan_rows(prefix) if len(row) > _REVISION_BYTES
+            )
         compacted = self.compacted
         return merge_deletions(Deletion(at, at, count) for at, count in counts.items() if at > compacted)[:limit]
 
@@ -165,9 +168,11 @@ class FileState:
         assert stored is not None, "a row of this file"
         return decode(KeyValue, stored)
 
-    def _pass(self, prefix: bytes, *, whole: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """Each row up to this state's revision whose key has this prefix or equals it: the key, and the row's own
-        key."""
+    def _scan_rows(self, prefix: bytes, *, whole: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        """The key and the row name of each row up to this state's revision whose key has this prefix.
+
+        With `whole`, the caller wants only the key that equals `prefix`, so batches without it are skipped.
+        """
         after = encode_revision(self.revision + 1, 0)
         needle = b"\x0a" + uvarint(len(prefix)) + prefix if whole else prefix
         for rows, at, key_sizes, value_sizes in self._view.batches(schema.KEY):
@@ -182,7 +187,7 @@ class FileState:
                     continue
                 size = rows[value + 1]
                 start = value + 2
-                if size > 127:
+                if size > 127:  # a varint of more than one byte
                     size, start = read_uvarint(rows, value + 1)
                 if rows.startswith(prefix, start) and size >= len(prefix):
                     row = rows[at:value]

@@ -69,9 +69,9 @@ class LiveState:
         return await read_mod_revisions(self._client, prefix, CALL_S, revision=self.revision)
 
     async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
-        found, left = await self._neighbours(keys) if len(keys) > self._ops else ({}, keys)
-        responses = await self._gets([(key, self.revision) for key in left])
-        return found | {response.kvs[0].key: response.kvs[0] for response in responses if response.kvs}
+        kvs, unread = await self._neighbours(keys) if len(keys) > self._ops else ({}, keys)
+        responses = await self._gets([(key, self.revision) for key in unread])
+        return kvs | {response.kvs[0].key: response.kvs[0] for response in responses if response.kvs}
 
     async def _neighbours(self, keys: Sequence[bytes]) -> tuple[dict[bytes, KeyValue], list[bytes]]:
         """Many keys at once, as one range unless other keys are in between. Also returns the keys still to be read."""
@@ -103,7 +103,7 @@ class LiveState:
         while len(responses) < len(wanted):
             requests = wanted[len(responses) : len(responses) + self._ops]
             try:
-                found = await self._client.kv.txn(success=requests, timeout=CALL_S)
+                txn = await self._client.kv.txn(success=requests, timeout=CALL_S)
             except NoSpaceError:  # Before 3.4.20 and 3.5.7, a full etcd refuses even a transaction that only reads.
                 responses += [await self._client.kv.do(request, timeout=CALL_S) for request in requests]
                 continue
@@ -112,65 +112,73 @@ class LiveState:
                     raise
                 self._ops = len(requests) // 2
                 continue
-            responses += [one.response_range for one in found.responses if one.response_range is not None]
+            responses += [result.response_range for result in txn.responses if result.response_range is not None]
         return responses
 
     # ---- versions of a key
 
     async def history(self, key: bytes, limit: int) -> list[Version]:
-        found: list[Version] = []
-        first = 0
+        versions: list[Version] = []
+        oldest_readable = 0
         before = self.revision
-        while len(found) < limit:
+        while len(versions) < limit:
             kv = await self._get(key, before)
             if kv is not None:
-                found.append(Version(kv.mod_revision, kv))
+                versions.append(Version(kv.mod_revision, kv))
                 before = kv.mod_revision - 1
-                if kv.version > 1 and before >= first:
+                if kv.version > 1 and before >= oldest_readable:
                     continue
-            first = first or await first_revision(self._client, key, self.revision)
-            deleted = await self._deletion(key, first, before)
+            oldest_readable = oldest_readable or await first_revision(self._client, key, self.revision)
+            deleted = await self._deletion(key, oldest_readable, before)
             if not deleted:
                 break
-            found.append(Version(deleted, None))
+            versions.append(Version(deleted, None))
             before = deleted - 1
-        return found[:limit]
+        return versions[:limit]
 
     async def _get(self, key: bytes, revision: int) -> KeyValue | None:
         if revision < 1:
             return None
         try:
-            found = await self._client.kv.get(key, revision=revision, timeout=CALL_S)
+            response = await self._client.kv.get(key, revision=revision, timeout=CALL_S)
         except CompactedError:
             return None
-        return found.kvs[0] if found.kvs else None
+        return response.kvs[0] if response.kvs else None
 
     async def _deletion(self, key: bytes, first: int, absent: int) -> int:
-        """The last revision up to `absent`, where the key is not there, that deleted it; 0 if none is found."""
+        """The last revision from `first` to `absent` that deleted a key; 0 if none is found.
+
+        The key does not exist at `absent`.
+        """
         probes = _probe_revisions(first, absent - 1)
         responses = await self._gets([(key, revision) for revision in probes], keys_only=True)
-        alive = max((revision for revision, one in zip(probes, responses, strict=True) if one.kvs), default=0)
-        absent = min([absent, *(revision for revision in probes if revision > alive)])
-        if not alive:
+        last_present = max(
+            (revision for revision, response in zip(probes, responses, strict=True) if response.kvs), default=0
+        )
+        absent = min([absent, *(revision for revision in probes if revision > last_present)])
+        if not last_present:
             return 0
-        return 1 + await self.last_revision(key, alive, absent, lambda kv: kv is not None, keys_only=True)
+        return 1 + await self.last_revision(key, last_present, absent, lambda kv: kv is not None, keys_only=True)
 
     async def last_revision(
         self, key: bytes, low: int, high: int, holds: Callable[[KeyValue | None], bool], *, keys_only: bool = False
     ) -> int:
         """The last revision between two at which something holds for a key: it does at `low`, not at `high`."""
         while high - low > 1:
-            some = _between(low, high, self._ops)
-            responses = await self._gets([(key, revision) for revision in some], keys_only=keys_only)
-            true = [holds(one.kvs[0] if one.kvs else None) for one in responses]
-            low = max([low, *(revision for revision, is_so in zip(some, true, strict=True) if is_so)])
-            high = min([high, *(revision for revision in some if revision > low)])
+            probes = _between(low, high, self._ops)
+            responses = await self._gets([(key, revision) for revision in probes], keys_only=keys_only)
+            results = [holds(response.kvs[0] if response.kvs else None) for response in responses]
+            low = max([low, *(revision for revision, is_true in zip(probes, results, strict=True) if is_true)])
+            high = min([high, *(revision for revision in probes if revision > low)])
         return low
 
     # ---- deletions below a prefix
 
     async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
-        """The newest places where the number of keys fell. Keys that were soon created again may be missed."""
+        """The newest deletions below a prefix. Keys that were soon created again may be missed.
+
+        It counts the keys at many revisions, and then bisects wherever the count has fallen.
+        """
         start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
         present = await self._client.kv.get(start, end, limit=1, revision=self.revision, keys_only=True, timeout=CALL_S)
         counts: dict[int, int] = {}
@@ -195,15 +203,15 @@ class LiveState:
             if len(counts) >= _COUNTS_MIN and len(counts) * max(counts.values()) > COUNTED_KEYS_MAX:
                 break
 
-        found: list[Deletion] = []
+        deletions: list[Deletion] = []
         for high, low in pairwise(sorted(counts, reverse=True)):
             if (before := counts[low]) > (after := counts[high]):
                 first = await first_below(before, low, high)
                 last = first if counts[first] <= after else await first_below(after + 1, first, high)
-                found = merge_deletions([*found, Deletion(first, last, counts[first - 1] - counts[last])])
-            if len(found) > limit:
+                deletions = merge_deletions([*deletions, Deletion(first, last, counts[first - 1] - counts[last])])
+            if len(deletions) > limit:
                 break
-        return found[:limit]
+        return deletions[:limit]
 
 
 def _coarse_to_fine(first: int, last: int) -> list[int]:

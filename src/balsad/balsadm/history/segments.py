@@ -62,7 +62,7 @@ class History:
         self._moments: dict[Segment, list[Moment]] = {}
 
     def versions(self, key: bytes, before: int, limit: int, is_late: Callable[[], bool]) -> Found:
-        """The newest `limit` versions of a key below a revision. Raises Problem."""
+        """The newest `limit` versions of a key below a revision. The search ends once `is_late()`. Raises Problem."""
         result = Found()
         needle = b"\x0a" + uvarint(len(key)) + key
         wanted = [segment for segment in self._segments if segment.first < before]

@@ -52,6 +52,7 @@ class AuditFilter:
     until: str = ""
     """As entries have them: `2026-12-23T12:40:01.123Z`."""
     refused: bool = False
+    """Only requests that failed."""
 
     @classmethod
     def asked(cls, name: bytes = b"", *, since: str = "", until: str = "", **others: Any) -> AuditFilter:
@@ -61,6 +62,7 @@ class AuditFilter:
         return cls(key=b"" if below else name, since=_moment(since), until=_moment(until), **others)
 
     def fits(self, entry: Entry) -> bool:
+        """Whether an entry matches. One that reports lost entries matches anything within the range of times."""
         time = str(entry.get("time", ""))
         if (self.since and time < self.since) or (self.until and time >= self.until):
             return False
@@ -110,30 +112,30 @@ class _AfterAllKeys:
         return False
 
 
-_MOST: Final = cast(bytes, _AfterAllKeys())
+_AFTER_ALL_KEYS: Final = cast(bytes, _AfterAllKeys())
 
 
 def _end(range_end: bytes) -> bytes:
-    return _MOST if range_end == b"\0" else range_end
+    return _AFTER_ALL_KEYS if range_end == b"\0" else range_end
 
 
 def calls(entry: Entry) -> list[str]:
     """The call, and those in a txn that were carried out."""
-    return [str(entry.get("call", "")), *(str(one["call"]) for one in entry.get("operations", ()))]
+    return [str(entry.get("call", "")), *(str(operation["call"]) for operation in entry.get("operations", ()))]
 
 
 def changed(entry: Entry) -> list[Entry]:
     """The parts that have the keys: the entry itself, or of a txn its writes; its reads if it wrote nothing."""
     operations: list[Entry] = entry.get("operations", [])
-    return [one for one in operations if one["call"] != "Range"] or operations or [entry]
+    return [operation for operation in operations if operation["call"] != "Range"] or operations or [entry]
 
 
 def ranges(entry: Entry) -> Iterator[tuple[bytes, bytes]]:
     """The keys as first and end; those in conditions and in the branch that was not taken are not among them."""
-    for one in changed(entry):
-        if "key" in one:
-            key = bytes_of(one["key"])
-            yield key, _end(bytes_of(one["range_end"])) if "range_end" in one else key + b"\0"
+    for operation in changed(entry):
+        if "key" in operation:
+            key = bytes_of(operation["key"])
+            yield key, _end(bytes_of(operation["range_end"])) if "range_end" in operation else key + b"\0"
     for key in entry.get("keys", ()):
         yield bytes_of(key), bytes_of(key) + b"\0"
 
@@ -156,7 +158,7 @@ def files_of(path: str) -> list[Path]:
     names = {found.name for found in rotated}
     rotated = [found for found in rotated if found.suffix != ".gz" or found.name.removesuffix(".gz") not in names]
     if not current.exists() and not rotated:
-        current.stat()
+        current.stat()  # raises the OSError
     return [*([current] if current.exists() else []), *sorted(rotated, key=lambda found: found.name, reverse=True)]
 
 
@@ -195,12 +197,8 @@ def _read(path: Path, wanted: AuditFilter) -> Iterator[Entry]:
             while line := file.readline(FILE_BYTES_MAX + 1):
                 if len(line) > FILE_BYTES_MAX:
                     raise FileTooLargeError.of(path, FILE_BYTES_MAX, "a line")
-                if (
-                    needle
-                    and needle not in line
-                    and not any(mark in line for mark in _RANGES)
-                    and b'"lost"' not in line
-                ):
+                may_match = not needle or needle in line or any(mark in line for mark in _RANGES)
+                if not may_match and b'"lost"' not in line:
                     continue
                 try:
                     entry = parse_json(line)

@@ -24,14 +24,18 @@ _BYTES = ("key", "prefix")
 async def search_in_subprocess(path: str, wanted: AuditFilter, limit: int) -> list[Entry]:
     """The newest matching entries of one member's log. The search ends if the caller is cancelled. Raises Problem."""
     fields = asdict(wanted)
-    asked = {"path": path, "limit": limit, "wanted": fields | {name: fields[name].decode("latin-1") for name in _BYTES}}
+    request = {
+        "path": path,
+        "limit": limit,
+        "wanted": fields | {name: fields[name].decode("latin-1") for name in _BYTES},
+    }
     process = await asyncio.create_subprocess_exec(
         *python_command("-m", __name__),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
     try:
-        out, _ = await process.communicate(json.dumps(asked).encode())
+        out, _ = await process.communicate(json.dumps(request).encode())
     finally:
         with suppress(ProcessLookupError):
             process.kill()
@@ -39,19 +43,19 @@ async def search_in_subprocess(path: str, wanted: AuditFilter, limit: int) -> li
     if "entries" not in response:
         details = {"path": path, "reason": f"exit code {process.returncode}"} | response
         raise Problem("audit-unreadable", **details)
-    found: list[Entry] = response["entries"]
-    return found
+    entries: list[Entry] = response["entries"]
+    return entries
 
 
 def main() -> None:
     """In the other process."""
     os.nice(10)
-    asked = json.load(sys.stdin)
-    fields = asked["wanted"] | {name: asked["wanted"][name].encode("latin-1") for name in _BYTES}
+    request = json.load(sys.stdin)
+    fields = request["wanted"] | {name: request["wanted"][name].encode("latin-1") for name in _BYTES}
     try:
-        response: object = {"entries": search([asked["path"]], AuditFilter(**fields), limit=asked["limit"])}
+        response: object = {"entries": search([request["path"]], AuditFilter(**fields), limit=request["limit"])}
     except OSError as error:
-        response = {"path": error.filename or asked["path"], "reason": reason(error)}
+        response = {"path": error.filename or request["path"], "reason": reason(error)}
     json.dump(response, sys.stdout)
 
 

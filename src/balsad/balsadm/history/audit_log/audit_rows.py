@@ -1,4 +1,4 @@
-"""A line about an entry of an audit log: time, user, call and keys."""
+"""Summarizes an entry of an audit log as one row of a table: time, user, call and keys."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any, Final
 from balsad.balsadm.history.audit_log.audit import Entry, bytes_of, changed
 
 SHOWN_MAX: Final = 3
+# The fields of a request that are shown for an entry without keys.
 _NAMES: Final = (
     "name",
     "user",
@@ -55,14 +56,14 @@ def row_of(entry: Entry, texts: Callable[[str], str]) -> Row:
     time = _local(str(entry["time"]))
     if "lost" in entry:
         return Row(time, lost=int(entry["lost"]))
-    things = _things(entry)
+    subjects = _subjects(entry)
     after = entry.get("after")
     return Row(
         time,
         who=texts("audit.expired") if entry.get("reason") == "expired" else _who(entry),
         call=str(entry.get("call", "")),
-        what=tuple(things[:SHOWN_MAX]),
-        more=max(0, len(things) - SHOWN_MAX),
+        what=tuple(subjects[:SHOWN_MAX]),
+        more=max(0, len(subjects) - SHOWN_MAX),
         revision=str(after) if after is not None and after != entry.get("before") else "",
         result=str(entry.get("result", "")),
     )
@@ -76,22 +77,23 @@ def _local(text: str) -> str:
 
 
 def _who(entry: Entry) -> str:
-    """ann@10.0.0.7"""
+    """The user and the client's address, such as `ann@10.0.0.7`."""
     name = str(entry.get("user") or entry.get("certificate") or "")
     address = str(entry.get("address", "")).rpartition(":")[0]
     return f"{name}@{address}" if name and address else name or address
 
 
-def _things(entry: Entry) -> list[Keys | str]:
-    found: list[Keys | str] = [_keys(one) for one in changed(entry) if "key" in one]
-    found += [Keys(bytes_of(key)) for key in entry.get("keys", ())]
-    if not found:
-        asked: dict[str, Any] = entry.get("request", {})
-        found += [f"{name}={asked[name]}" for name in _NAMES if name in asked]
-        if "key" in asked:
-            found.append(_keys(asked))
-    return found
+def _subjects(entry: Entry) -> list[Keys | str]:
+    """What an entry is about: its keys, or else the fields of its request."""
+    subjects: list[Keys | str] = [_keys(operation) for operation in changed(entry) if "key" in operation]
+    subjects += [Keys(bytes_of(key)) for key in entry.get("keys", ())]
+    if not subjects:
+        request: dict[str, Any] = entry.get("request", {})
+        subjects += [f"{name}={request[name]}" for name in _NAMES if name in request]
+        if "key" in request:
+            subjects.append(_keys(request))
+    return subjects
 
 
-def _keys(one: Entry) -> Keys:
-    return Keys(bytes_of(one["key"]), bytes_of(one["range_end"]) if "range_end" in one else None)
+def _keys(request: Entry) -> Keys:
+    return Keys(bytes_of(request["key"]), bytes_of(request["range_end"]) if "range_end" in request else None)

@@ -88,7 +88,7 @@ class Past:
     def find(self, entries: Mapping[bytes, bytes]) -> set[bytes]:
         """The keys of those entries that the file has had."""
         keys = {hash(item): item[0] for item in entries.items()}
-        return {keys[found] for found in self._hashes if found in keys}
+        return {keys[write_hash] for write_hash in self._hashes if write_hash in keys}
 
     def first_unshared(self, entries: Mapping[bytes, bytes]) -> int | None:
         """The first revision of these entries at which the file has written something else."""
@@ -159,6 +159,8 @@ class Side:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
+    """The result of `compare`. `ours` is the cluster, or the data that is kept."""
+
     ours: Side
     theirs: Side
     common: int | None

@@ -19,24 +19,24 @@ DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
 """The directory that holds the definitions of custom kinds."""
 
 
-def _own() -> set[str]:
+def _built_in_kinds() -> set[str]:
     return {kind.partition(" ")[2] for kind in table().kinds}
 
 
 def is_own(kind: str) -> bool:
     """Whether Kubernetes itself has a kind of that name."""
-    return any(is_kind(kind, name, name) for name in _own())
+    return any(is_kind(kind, name, name) for name in _built_in_kinds())
 
 
 async def custom_kinds(state: State, root: str = ROOT) -> dict[str, list[str]]:
     """The names of custom resources, short ones too, each with the PLURAL.GROUP that it can mean."""
     keys = await state.keys(below(root, DEFINITIONS))
-    found: dict[str, list[str]] = {}
+    resources_by_name: dict[str, list[str]] = {}
     for kv in (await state.load(list(keys))).values():
         resource = kv.key.decode(errors="replace").rpartition("/")[2]
         for name in _names(kv, resource):
-            found.setdefault(name, []).append(resource)
-    return found
+            resources_by_name.setdefault(name, []).append(resource)
+    return resources_by_name
 
 
 def _names(kv: KeyValue, resource: str) -> set[str]:
@@ -78,5 +78,5 @@ class KindSamples(LiveState):
 
 def nearest(kind: str, custom: Iterable[str]) -> str:
     """A kind with a similar name, or ""."""
-    known = [*(name.lower() for name in sorted(_own())), *SHORT, *custom]
+    known = [*(name.lower() for name in sorted(_built_in_kinds())), *SHORT, *custom]
     return next(iter(difflib.get_close_matches(kind.lower(), known, 1, 0.7)), "")

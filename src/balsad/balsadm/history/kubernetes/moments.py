@@ -27,23 +27,23 @@ async def revision_at(client: Client, at: datetime, root: str) -> int:
 
 async def revisions_at(client: Client, at: datetime, root: str) -> tuple[int, int]:
     """The lowest and highest possible revision of a time; zeros if the leases do not reach so far back."""
-    clock = await _clock(client, root)
-    if clock is None:
+    lease_key = await _last_renewed_lease(client, root)
+    if lease_key is None:
         return 0, 0
-    live = await LiveState.at(client, clock)
+    live = await LiveState.at(client, lease_key)
 
     def is_before(kv: KeyValue | None) -> bool:
         written = renewed(kv)
         return written is not None and written <= at
 
-    now = (await live.load([clock])).get(clock)
-    if now is None:
+    current = (await live.load([lease_key])).get(lease_key)
+    if current is None:
         return 0, 0
-    first = max(await first_revision(client, clock, live.revision), now.create_revision)
-    if not is_before((await LiveState(client, first).load([clock])).get(clock)):
+    first = max(await first_revision(client, lease_key, live.revision), current.create_revision)
+    if not is_before((await LiveState(client, first).load([lease_key])).get(lease_key)):
         return 0, 0
-    last = live.revision if is_before(now) else await live.last_revision(clock, first, live.revision, is_before)
-    renewal = (await LiveState(client, last).load([clock]))[clock]
+    last = live.revision if is_before(current) else await live.last_revision(lease_key, first, live.revision, is_before)
+    renewal = (await LiveState(client, last).load([lease_key]))[lease_key]
     written = renewed(renewal)
     if written is None or renewal.mod_revision < first:
         return 0, 0
@@ -56,12 +56,12 @@ async def is_unchanged(client: Client, prefix: bytes, first: int, last: int) -> 
     return await LiveState(client, first).keys(prefix) == await LiveState(client, last).keys(prefix)
 
 
-async def _clock(client: Client, root: str) -> bytes | None:
-    """The lease that was renewed last."""
+async def _last_renewed_lease(client: Client, root: str) -> bytes | None:
+    """The key of the Lease that serves as the clock; None if there is none."""
     for namespace in _LEASES:
         prefix = f"{root}/leases/{namespace}".encode()
-        found = (await client.kv.get(prefix, prefix=True, limit=100, timeout=30.0)).kvs
-        times = [(written, kv.key) for kv in found if (written := renewed(kv)) is not None]
+        leases = (await client.kv.get(prefix, prefix=True, limit=100, timeout=30.0)).kvs
+        times = [(written, kv.key) for kv in leases if (written := renewed(kv)) is not None]
         if times:
             return max(times)[1]
     return None

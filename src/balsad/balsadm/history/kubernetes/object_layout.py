@@ -14,6 +14,7 @@ STATEFULSETS: Final = "statefulsets"
 NAMESPACES: Final = "namespaces"
 EVENTS: Final = "events"
 _DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
+# The directories of the kinds that Kubernetes itself creates and replaces.
 MAINTAINED: Final = frozenset(
     {
         "pods",
@@ -39,13 +40,14 @@ class ObjectLayout:
     """Where Kubernetes stores its objects."""
 
     roots: tuple[str, ...]
+    """The --etcd-prefix of each API server, such as `/registry`."""
 
     @classmethod
     def of(cls, keys: KeySet) -> ObjectLayout:
         return cls((*kubernetes_roots(keys.entries), ROOT))
 
     def directory(self, key: bytes) -> str | None:
-        """That of an object's kind; None for any other key."""
+        """The directory of an object's kind, such as `pods`; None for a key that is below no root."""
         text = key.decode(errors="replace")
         root = self._root(text)
         return None if root is None else directory_of(text, root)[0]

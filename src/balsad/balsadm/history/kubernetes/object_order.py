@@ -41,18 +41,23 @@ class Need:
 
 @dataclass(slots=True, kw_only=True)
 class PlannedObject:
+    """An object that the plan writes."""
+
     key: bytes
     directory: str
+    """The part of the key that names its kind, such as `pods`."""
     size_bytes: int
     is_missing: bool
+    """Whether the cluster lacks it now."""
     is_readable: bool
+    """False if its value cannot be decoded, as when it is encrypted."""
     uid: str | None = None
     needs: Sequence[Need] = ()
     has_owner: bool = False
 
 
 class Stage(IntEnum):
-    """An encrypted value hides its owners, so it follows the kinds that usually own it."""
+    """The order of the writes. An encrypted value hides its owners, so it follows the kinds that usually own it."""
 
     PARENTS = auto()
     """Definitions and existing namespaces. A terminating one would have its contents deleted again."""
@@ -113,6 +118,7 @@ def planned_owners(objects: Mapping[bytes, PlannedObject], key: bytes) -> list[b
 
 
 def _families(objects: Mapping[bytes, PlannedObject]) -> list[list[bytes]]:
+    """Group the objects that need each other, directly or through others."""
     family_of = {key: [key] for key in objects}
     pending = [key for key, obj in objects.items() if obj.directory not in MAINTAINED]
     seen = set(pending)

@@ -1,5 +1,8 @@
 """Reads what the Kubernetes objects of a plan need: their owners, and the claims of StatefulSets and volumes.
 
+`Links` are an object's references to others, parsed from its value; they are None if that is unreadable, as when it is
+encrypted. A *claim* is a PersistentVolumeClaim.
+
 object_order.py has the rules, and object_writer.py writes the result. All functions raise RequestError.
 """
 
@@ -152,6 +155,7 @@ class ObjectPlanner:
         )
 
     async def _needs(self, obj: PlannedObject) -> list[Need]:
+        """The owners and claims without which Kubernetes would delete an object, or lose its storage."""
         links, needs = self._links[obj.key], []
         if links and links.is_terminating:  # it goes in any case
             return []
@@ -185,6 +189,7 @@ class ObjectPlanner:
         return candidates[:1]
 
     async def _look_up(self, key: bytes, owner: Owner) -> Lookup:
+        """Whether the garbage collector can find out that this owner of an object is missing."""
         from_namespace = bool(self._layout.place(key)[0])
         if is_built_in(owner):
             return look_up_built_in(owner, from_namespace=from_namespace)
@@ -235,8 +240,8 @@ class ObjectPlanner:
         if is_built_in(owner):
             directories = [likely_directory(owner.kind) or owner.kind.lower()]
         else:
-            api = await self._read(self._api_service(key, owner))
-            if api and api[1] and api[1].is_aggregated_api:
+            api_service = await self._live_links(self._api_service(key, owner))
+            if api_service and api_service.is_aggregated_api:
                 return []
             # Only its definition knows the plural of a custom kind, and that may be deleted or encrypted.
             directories = [likely_directory(f"{owner.kind}.{group}"), *await self._directories_of(key, group)]
@@ -283,7 +288,11 @@ class ObjectPlanner:
             links = await self._live_links(dependent)
             for owner in links.owners if links else ():
                 for other in await self._possible_keys(dependent, owner):
-                    if other not in uids and (found := await self._live_links(other)) and found.uid == owner.uid:
+                    if (
+                        other not in uids
+                        and (owner_links := await self._live_links(other))
+                        and owner_links.uid == owner.uid
+                    ):
                         uids[other] = owner.uid
                         pending.append(other)
         return uids

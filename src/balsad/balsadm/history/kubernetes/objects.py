@@ -91,14 +91,16 @@ def is_being_deleted(value: bytes) -> bool:
 
 async def before_deletion(state: State, key: bytes) -> Version | None:
     """The newest version of an object from before it was marked for deletion; None where none is left."""
-    found = await state.history(key, VERSIONS_SEARCHED)
-    return next((one for one in found if one.kv is not None and not is_being_deleted(one.kv.value)), None)
+    versions = await state.history(key, VERSIONS_SEARCHED)
+    return next(
+        (version for version in versions if version.kv is not None and not is_being_deleted(version.kv.value)), None
+    )
 
 
 async def objects(state: State, *, root: str = ROOT, kind: str = "", namespace: str = "") -> list[Object]:
     """All objects; of a kind and of a namespace, if they are named. Reads all keys: see `in_directory`."""
-    found = await _objects(state, root, await state.keys(below(root)), kind)
-    return [one for one in found if namespace in ("", one.namespace)]
+    all_objects = await _objects(state, root, await state.keys(below(root)), kind)
+    return [obj for obj in all_objects if namespace in ("", obj.namespace)]
 
 
 async def in_directory(state: State, directory: str, *, root: str = ROOT, namespace: str = "") -> list[Object]:
@@ -117,16 +119,16 @@ async def _objects(state: State, root: str, keys: Iterable[bytes], kind: str = "
         directory, _, name = directory_of(key.decode(errors="replace"), root)
         if name:
             directories.setdefault(directory, []).append(key)
-    samples = await state.load([found[0] for found in directories.values()])
+    samples = await state.load([directory_keys[0] for directory_keys in directories.values()])
     out: list[Object] = []
-    for directory, found in directories.items():
-        named = kind_of(samples.get(found[0]), directory)
-        if kind and not is_kind(kind, named, directory):
+    for directory, directory_keys in directories.items():
+        stored_kind = kind_of(samples.get(directory_keys[0]), directory)
+        if kind and not is_kind(kind, stored_kind, directory):
             continue
         group = directory.partition("/")[0] if "." in directory else ""
-        for key in found:
+        for key in directory_keys:
             _, space, name = directory_of(key.decode(errors="replace"), root)
-            out.append(Object(key, named, sys.intern(space), name, group))
+            out.append(Object(key, stored_kind, sys.intern(space), name, group))
     return out
 
 

@@ -21,6 +21,7 @@ from balsad.server.raft.messages import EntryType
 from balsad.server.storage import schema
 
 _ORIGIN: Final = "origin"
+"""A directory beside a db file that was built here, with a link to the member's files."""
 
 
 def member_dir(path: str) -> str | None:

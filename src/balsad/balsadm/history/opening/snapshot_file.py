@@ -47,7 +47,7 @@ _UNPACK_ERRORS: Final = (
     *(lzma.LZMAError, zlib.error, zipfile.BadZipFile, tarfile.TarError),
     RuntimeError,  # zipfile: an unsupported compression method or version
 )
-_BOLT: Final = bytes.fromhex("edda0ced")
+_BOLT_MAGIC: Final = bytes.fromhex("edda0ced")
 _BOLT_AT: Final = 16
 _TAR_AT: Final = 257
 _HASH_BYTES: Final = 32
@@ -62,7 +62,8 @@ _STREAMS: Final = {
     b"\x78\x9c": "zlib",
     b"\x78\xda": "zlib",
 }
-_OTHERS: Final = {
+# Files that are recognized only to be refused, each kind with the message `snapshot-KIND`.
+_REFUSED_KINDS: Final = {
     b"age-encryption.org/": "age",
     b"-----BEGIN AGE ENC": "age",
     b"SQLite format 3\x00": "sqlite",
@@ -121,34 +122,34 @@ def check_hash(path: str, given: str, *, code: int = FAILED) -> None:
 
 def _unpack(path: str, scratch: str) -> str:
     """The db file or data dir inside, layer by layer. A file of unknown kind is returned as it is. Raises Problem."""
-    found = path
+    current = path
     for layer in range(LAYERS_MAX):
-        kind = _kind_of(found)
-        if kind in _OTHERS.values():
+        kind = _kind_of(current)
+        if kind in _REFUSED_KINDS.values():
             raise Problem(f"snapshot-{kind}", code=USAGE, path=path)
-        if not os.path.getsize(found):
+        if not os.path.getsize(current):
             raise Problem("no-db-file", code=USAGE, path=path, reason="it is empty")
         if kind in ("db", ""):
             break
-        below = os.path.join(scratch, f"{layer}")
+        unpacked = os.path.join(scratch, f"{layer}")
         try:
             if kind in _ARCHIVES:
-                with _reported(found) as packed:
-                    _extract(packed, kind, below, path)
+                with _reported(current) as packed:
+                    _extract(packed, kind, unpacked, path)
             else:
-                with _reported(found) as packed:
-                    _write_layer(_decompressed(packed, kind, path), below, path)
+                with _reported(current) as packed:
+                    _write_layer(_decompressed(packed, kind, path), unpacked, path)
         except OSError as error:
             # gzip and bz2 raise it, too, and then without a number.
             raise Problem("snapshot-unpack", path=path, kind=kind, reason=reason(error) or str(error)) from error
         except _UNPACK_ERRORS as error:
             raise Problem("snapshot-unpack", path=path, kind=kind, reason=str(error)) from error
-        if found != path:
-            os.unlink(found)
-        found = below
-        if os.path.isdir(found):
+        if current != path:
+            os.unlink(current)
+        current = unpacked
+        if os.path.isdir(current):
             break
-    return found
+    return current
 
 
 @contextmanager
@@ -194,13 +195,13 @@ def may_be_snapshot(head: bytes) -> bool:
 
 
 def _kind(head: bytes) -> str:
-    if head[_BOLT_AT : _BOLT_AT + 4] == _BOLT:
+    if head[_BOLT_AT : _BOLT_AT + 4] == _BOLT_MAGIC:
         return "db"
     if head.startswith(b"PK\x03\x04"):
         return "zip"
     if head[_TAR_AT : _TAR_AT + 5] == b"ustar":
         return "tar"
-    return next((kind for start, kind in {**_STREAMS, **_OTHERS}.items() if head.startswith(start)), "")
+    return next((kind for start, kind in {**_STREAMS, **_REFUSED_KINDS}.items() if head.startswith(start)), "")
 
 
 def _decompressed(packed: IO[bytes], kind: str, given: str) -> Iterator[bytes]:
@@ -231,11 +232,11 @@ def _extract(packed: IO[bytes], kind: str, target: str, given: str) -> None:
     archive: Any = zipfile.ZipFile(packed) if kind == "zip" else tarfile.TarFile(fileobj=packed)
     with archive:
         if kind == "zip":
-            if any(one.flag_bits & 1 for one in archive.infolist()):
+            if any(entry.flag_bits & 1 for entry in archive.infolist()):
                 raise Problem("snapshot-zip-password", code=USAGE, path=given)
-            open_file, names = archive.open, [one.filename for one in archive.infolist() if not one.is_dir()]
+            open_file, names = archive.open, [entry.filename for entry in archive.infolist() if not entry.is_dir()]
         else:
-            open_file, names = archive.extractfile, [one.name for one in archive if one.isfile()]
+            open_file, names = archive.extractfile, [entry.name for entry in archive if entry.isfile()]
         chosen = _only_snapshot(open_file, list(dict.fromkeys(names)), given)
         member = chosen.removesuffix("snap/db")
         files = [name for name in names if name.startswith(member) and _MEMBER_FILE.fullmatch(name, len(member))]
@@ -262,9 +263,9 @@ def _only_snapshot(open_file: Callable[[str], IO[bytes]], names: list[str], give
         # A db that a member received from its leader belongs to that member's data dir.
         if kind and not (name.endswith(".snap.db") and posixpath.join(posixpath.dirname(name), "db") in names):
             kinds[name] = kind
-    found = [name for name, kind in kinds.items() if kind in ("db", "changes")] or list(kinds)
-    if not found:
+    candidates = [name for name, kind in kinds.items() if kind in ("db", "changes")] or list(kinds)
+    if not candidates:
         raise Problem("snapshot-none-inside", code=USAGE, path=given, names=", ".join(names) or "-")
-    if len(found) > 1:
-        raise Problem("snapshot-several-inside", code=REFUSED, path=given, names=", ".join(found))
-    return found[0]
+    if len(candidates) > 1:
+        raise Problem("snapshot-several-inside", code=REFUSED, path=given, names=", ".join(candidates))
+    return candidates[0]

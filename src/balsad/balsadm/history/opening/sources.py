@@ -1,4 +1,9 @@
-"""The db file that a command reads: a file, a data dir, or a restore point of the backup target."""
+"""The db file that a command reads: a file, a data dir, or a restore point of the backup target.
+
+`opened_source` is the entry point. For a restore point, `BackupSource` asks the resolver (backup/restore_points) for
+the files, and builds the db from them. If one is damaged or was merged meanwhile, it resolves the request again.
+A `Refusal` means that the requested point cannot be delivered exactly; it carries the nearest one.
+"""
 
 from __future__ import annotations
 
@@ -88,6 +93,7 @@ class Sources:
 class _LiveCluster:
     observation: Observation
     is_replaced: bool
+    """Whether it provably has another history than the current timeline, as after a restore."""
     is_proved: bool
     """Whether it has the last stored changes, as far as the target knows any."""
 
@@ -111,7 +117,7 @@ class BackupSource:
         return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
 
     def resolve(self, request: Request) -> ExactPoint:
-        """Raises Problem, Refusal."""
+        """The point that a request selects, without fetching it. Raises Problem, Refusal."""
         try:
             return self._resolve_stored(request)
         except UnconfirmedTimeError as refusal:
@@ -212,16 +218,22 @@ class BackupSource:
         except Problem:
             return None
         is_replaced = why is not None and why.reason in DIVERGED
-        return _LiveCluster(Observation(now_ms, revision, auth), is_replaced, why is None or not anchor.digests)
+        is_proved = why is None or not anchor.digests
+        return _LiveCluster(Observation(now_ms, revision, auth), is_replaced=is_replaced, is_proved=is_proved)
 
     def _moments(self, stored: StoredTimeline, segment: Segment) -> Sequence[Moment]:
         return self.store_of(stored).moments(segment)
 
     def time_of(self, point: RestorePoint) -> int:
         """When the revision of a restore point was reached; 0 if that is not stored."""
-        holder = next((one for one in point.stored.usable_segments if one.first <= point.revision <= one.last), None)
-        if point.time_ms or holder is None:
-            return point.time_ms or (point.chain.base.time_ms if point.revision == point.chain.base.revision else 0)
+        holder = next(
+            (segment for segment in point.stored.usable_segments if segment.first <= point.revision <= segment.last),
+            None,
+        )
+        if point.time_ms:
+            return point.time_ms
+        if holder is None:
+            return point.chain.base.time_ms if point.revision == point.chain.base.revision else 0
         with suppress(*UNREADABLE):
             moment = time_of_revision(self._moments(point.stored, holder), point.revision)
             return moment.time_ms if moment else 0
@@ -249,7 +261,7 @@ class BackupSource:
             while True:
                 point = self.resolve(request)
                 base = point.chain.base.name
-                size = next(one.manifest.file.size for one in point.stored.backups if one.name == base)
+                size = next(backup.manifest.file.size for backup in point.stored.backups if backup.name == base)
                 try:
                     with output.progress("restore.progress", size) as meter:
                         store = self.store_of(point.stored)
@@ -305,6 +317,7 @@ class BackupSource:
             raise refusal from problem
 
     def _recover(self, problem: SegmentGoneError | SegmentDamagedError, reloads: int) -> int:
+        """Exclude a damaged segment, or list the segments again if one is gone. Returns the new count of reloads."""
         if isinstance(problem, SegmentDamagedError):
             self.sources.output.add_note(f"problem.{problem.id}", **problem.facts)
             self._exclude([], [problem.segment])
@@ -313,10 +326,10 @@ class BackupSource:
             raise problem
         # An archiver has merged segments: the same changes have other names now.
         timelines = (
-            replace(one, segments=tuple(self.store_of(one).segments())).without((), one.damaged_segments)
-            if one.segments
-            else one
-            for one in self.history.timelines
+            replace(stored, segments=tuple(self.store_of(stored).segments())).without((), stored.damaged_segments)
+            if stored.segments
+            else stored
+            for stored in self.history.timelines
         )
         self.history = replace(self.history, timelines=tuple(timelines))
         return reloads + 1

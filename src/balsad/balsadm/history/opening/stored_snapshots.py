@@ -27,6 +27,7 @@ from balsad.balsadm.output.reporter import Reporter
 
 _HEAD_BYTES: Final = 512
 _PIECE_BYTES: Final = 16 << 20
+# The files of balsadm's own backups.
 _OWN: Final = re.compile(
     r"(^|/)(timelines/\w|changes/[0-9a-f]+[/-]|claims/|cache/\d{8}\.|guard/|policy/[0-9a-f]+/"
     r"|\d{8}T\d{6}Z(-\d+)?/(part-\d+|contents)$)"
@@ -59,20 +60,25 @@ def list_snapshots(target: Target, items: Iterable[Item]) -> list[StoredSnapshot
         return item.size >= _HEAD_BYTES and may_be_snapshot(target.get_range(item.name, 0, _HEAD_BYTES))
 
     others = [item for item in items if not (_OWN.search(item.name) or _NOT_A_SNAPSHOT.search(item.name))]
-    found = [item for item, is_found in zip(others, in_order(is_snapshot, others), strict=True) if is_found]
-    found.sort(key=lambda item: (item.modified, item.name), reverse=True)
-    return [StoredSnapshot(target, item) for item in found]
+    snapshot_items = [item for item, is_found in zip(others, in_order(is_snapshot, others), strict=True) if is_found]
+    snapshot_items.sort(key=lambda item: (item.modified, item.name), reverse=True)
+    return [StoredSnapshot(target, item) for item in snapshot_items]
 
 
 def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Reporter) -> StoredSnapshot:
     """The last modified one, except for archives of other files, such as certificates, that a job stores beside them.
 
-    An archive without a snapshot does count if the one before it in its series has one: then the job has begun to fail.
+    A *series* is the files whose names differ only in digits. An archive without a snapshot does count if the one
+    before it in its series has one: then the job has begun to fail.
     """
     series: dict[str, list[StoredSnapshot]] = {}
     for snapshot in snapshots:
         series.setdefault(re.sub(r"\d+", "", snapshot.item.name), []).append(snapshot)
-    candidates = (own[0] for own in series.values() if not all(_is_other_archive(one, output) for one in own[:2]))
+    candidates = (
+        newest_first[0]
+        for newest_first in series.values()
+        if not all(_is_other_archive(candidate, output) for candidate in newest_first[:2])
+    )
     return snapshots[0] if len(series) == 1 else next(candidates, snapshots[0])
 
 
@@ -93,23 +99,23 @@ def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
         url, _, file = name.rpartition("/")
         if not file or url.endswith("/"):
             raise Problem("snapshot-url", code=USAGE, url=redact(name))
-        if found := _find(open_target(url, _access(settings, name), os.environ), file):
-            return found
+        if snapshot := _find(open_target(url, _access(settings, name), os.environ), file):
+            return snapshot
         raise Problem("no-such-snapshot", code=USAGE, name=file, url=redact(url))
     is_path = os.path.isabs(name) or name.startswith(("./", "../"))
     is_local = os.path.exists(name) and "target" not in settings.overrides
     if is_path or is_local or _BACKUP_NAME.fullmatch(name) or not settings.text("target"):
         return None
-    each = settings.each_target()
-    for own in each:
+    per_target = settings.each_target()
+    for target_settings in per_target:
         try:
-            if len(each) > 1:
-                require_response(own)
-            if found := _find(own.target(), name):
-                return found
+            if len(per_target) > 1:
+                require_response(target_settings)
+            if snapshot := _find(target_settings.target(), name):
+                return snapshot
         except Problem as problem:
             # With two targets, the search for a backup of this name reports the one that fails.
-            if len(each) == 1 and not isinstance(problem, DirectoryMissing):
+            if len(per_target) == 1 and not isinstance(problem, DirectoryMissing):
                 raise
     return None
 

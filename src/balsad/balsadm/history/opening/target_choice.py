@@ -87,6 +87,7 @@ def from_best_target(
 
 
 def _is_end(request: Request) -> bool:
+    """Whether a request is for the end of a timeline: `latest`, possibly with --timeline."""
     return not (request.backup or request.revision) and request.time_ms is None
 
 
@@ -107,6 +108,7 @@ def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Can
 
 
 def _has_other_history(target: TargetHistory, newest: TargetHistory, request: Request) -> bool:
+    """Whether a target that is behind `newest` may have other data under the requested revision or time."""
     if not target.history.timelines:
         return True
     if is_of_other_cluster(target.settings, target.history):
@@ -121,7 +123,7 @@ def _ends_before(target: TargetHistory, time_ms: int) -> bool:
 
 
 def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
-    """A name is a time, so both targets can have it. Their snapshots were taken separately."""
+    """The targets that have the named backup. A name is a time, so two can have it, each with its own snapshot."""
     candidates, first = [], targets[0].named
     for target in targets:
         assert first is not None and target.named is not None
@@ -177,23 +179,25 @@ def _outcome(target: TargetHistory, request: Request) -> RestorePoint | Problem:
 
 def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: dict[str, Problem]) -> Problem:
     """The refusal that loses least. The other targets are mentioned with their own reasons."""
-    tried = [problems[own.target.url] for own in candidates if not own.is_outdated]
+    tried = [problems[candidate.target.url] for candidate in candidates if not candidate.is_outdated]
     best = max(tried, key=_offered_revision)
     for url, problem in problems.items():
         if isinstance(problem, BackupMissing) and candidates[0].request.backup:
             _mention_other_points(output, url)
         elif problem is not best:
             output.note_once("restore.target-refused", url=url, reason=output.text.reason(problem.id, problem.facts))
-    for own in candidates:
-        if own.is_outdated and own.target.history.timelines:
-            _mention_other_points(output, own.target.url)
-            if isinstance(best, Refusal) and (point := _nearer_point(own, candidates, best)):
+    for candidate in candidates:
+        if candidate.is_outdated and candidate.target.history.timelines:
+            _mention_other_points(output, candidate.target.url)
+            if isinstance(best, Refusal) and (point := _nearer_point(candidate, candidates, best)):
                 best = _offering(best, point)
     if isinstance(best, Refusal) and best.alternative is not None:
         timeline = best.alternative.stored.timeline
-        for own in candidates:
-            if own.target.settings.is_copy and any(one.timeline == timeline for one in own.target.history.timelines):
-                best.target = own.target.url
+        for candidate in candidates:
+            if candidate.target.settings.is_copy and any(
+                stored.timeline == timeline for stored in candidate.target.history.timelines
+            ):
+                best.target = candidate.target.url
     return best
 
 
@@ -225,7 +229,7 @@ def _nearer_point(outdated: _Candidate, candidates: Sequence[_Candidate], refusa
 
 
 def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
-    """A refusal that states a loss states that of its alternative."""
+    """Change the alternative of a refusal, and with it the loss that the refusal states."""
     refusal.alternative = point
     if isinstance(refusal, LossRefusal) and isinstance(last := refusal.facts.get("last"), int):
         refusal.facts.update(first=point.revision + 1, count=last - point.revision)
@@ -242,7 +246,10 @@ def _unknown_ends(targets: Targets) -> dict[str, Problem]:
 
 
 def _refuse_unknown_end(output: Reporter, candidates: Sequence[_Candidate], unknown: dict[str, Problem]) -> None:
-    """Only the operator declares a target lost. Returns if no other target has an end to offer instead."""
+    """Raise a Refusal that offers the end of a readable target; return if there is none.
+
+    The unread target may have newer data, and only the operator can declare it lost.
+    """
     url, problem = next(iter(unknown.items()))
     for candidate in (candidate for candidate in candidates if not candidate.is_outdated):
         if isinstance(point := _outcome(candidate.target, candidate.request), RestorePoint):

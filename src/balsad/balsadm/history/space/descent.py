@@ -18,6 +18,7 @@ from typing import Final
 from balsad.balsadm.history.kubernetes.objects import ROOT, directory_of
 
 _MOST: Final = 0.6
+"""The share of a directory's bytes that a subdirectory needs to count as responsible."""
 _DEPTH_MAX: Final = 32
 _SEPARATOR: Final = re.compile(rb"[/:._|#-]")
 _KUBERNETES_ROOTS: Final = (ROOT, "/kubernetes.io")

@@ -90,7 +90,7 @@ def _require_continuation(view: View, applied: int, log: ScannedLog) -> int:
 
 
 def _count_keys_if_complete(store: Store) -> int:
-    """Raises ValueError if a revision after the last compaction has no row, as after a lost write of a page."""
+    """Count the keys. Raises ValueError if a revision after the last compaction has no row, as after a lost write."""
     compacted = max(store.compact_revision, 1)
     count = store.current_revision - compacted
     rows = len(store.index.live) + sum(map(change_count, store.index.history.values()))
@@ -98,8 +98,9 @@ def _count_keys_if_complete(store: Store) -> int:
         raise ValueError("revisions are missing")
     is_present = bytearray(count)
     for change in _changes(store):
-        if change[0] > compacted:
-            is_present[change[0] - compacted - 1] = 1
+        revision = change[0]
+        if revision > compacted:
+            is_present[revision - compacted - 1] = 1
     if 0 in is_present:
         raise ValueError(f"revision {compacted + 1 + is_present.index(0)} is missing")
     return store.key_count - (b"" in store.index.live)  # the empty row with which a restore has raised the revision

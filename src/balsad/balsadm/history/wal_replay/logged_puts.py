@@ -1,5 +1,8 @@
 """The fingerprints of the puts in a write-ahead log, in a temporary file, so that memory does not grow with the log.
 
+value_check.py compares them with the rows of a db, which have no checksum. A put is *unconditional* if it is outside a
+transaction and depends on no lease or earlier value.
+
 Each put has one record, in the order of the log. Both branches of a transaction count, so most logs have more records
 than their db has rows. Only the entries after the log's last gap are kept.
 
@@ -37,10 +40,11 @@ _KEPT_VALUE: Final = 0xFFFFFFFF
 _BLOCK_RECORDS: Final = 8192
 _READ_BYTES: Final = 1 << 18
 _FRAME_HEAD: Final = struct.Struct("<IxxxB")
+"""The head of a WAL frame: the record's size, and a byte whose low three bits count the padding after it."""
 _NORMAL_ENTRY: Final = re.compile(
     rb"\x08\x02\x10V\x1aV\x08\x00\x10V\x18(V)\x22V".replace(b"V", rb"[\x80-\xff]*+[\x00-\x7f]")
 )
-"""A record of the WAL up to the request in its entry. The group is the index."""
+"""A record of the WAL up to the request in its entry. `V` stands for a varint, and the group is the entry's index."""
 
 
 class LoggedPut(NamedTuple):
@@ -98,8 +102,8 @@ class LoggedPuts:
                 if data[start + 1] != record.ENTRY:
                     continue
                 try:
-                    if found := match_entry(data, start, end):
-                        self._add(read_uvarint(found[1], 0)[0], parse(data[found.end() : end]))
+                    if match := match_entry(data, start, end):
+                        self._add(read_uvarint(match[1], 0)[0], parse(data[match.end() : end]))
                         continue
                 except (DecodeError, WireError):  # such as a request of the v2 API
                     pass
@@ -161,11 +165,11 @@ class LoggedPuts:
         while end > start:
             first = end - 1 - (end - 1) % _BLOCK_RECORDS
             block = self._block if first == self._block_start else self._read_block(first)
-            found = block.rfind(pattern, 0, (end - first) * _RECORD.size)
-            while found >= 0 and found % _RECORD.size != offset:
-                found = block.rfind(pattern, 0, found + len(pattern) - 1)
-            if found >= 0:
-                position = first + found // _RECORD.size
+            match_at = block.rfind(pattern, 0, (end - first) * _RECORD.size)
+            while match_at >= 0 and match_at % _RECORD.size != offset:
+                match_at = block.rfind(pattern, 0, match_at + len(pattern) - 1)
+            if match_at >= 0:
+                position = first + match_at // _RECORD.size
                 return position if position >= start else -1
             end = first
         return -1

@@ -105,7 +105,9 @@ class Salvaged:
     uncommitted: int
     """Applied entries that the member did not yet know to be committed."""
     stray_rows: int
+    """Rows that were found outside the db's tree of pages. They may include rows that a compaction had removed."""
     damage: tuple[str, ...]
+    """One line for each defect that was found."""
     loss: Loss
     is_checked: bool = False
     """Whether the log confirms the whole result, so that `loss` is everything that it lacks."""
@@ -176,6 +178,8 @@ def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, l
             if is_source:
                 puts.add_entries(log.entries(log.positions))
             work = _Work(log, db, scratch, files, {}, last_index, puts)
+
+            # The first base that can be built gives the result.
             for base in bases:
                 if base.kind is BaseKind.PREVIOUS and not db_problem:
                     continue  # It only serves to check the db.
@@ -290,6 +294,8 @@ def _build(base: _Base, work: _Work) -> _Built:
     """Apply the log to a base in an embedded member. Raises one of MEMBER_ERRORS if the base is unusable."""
     log, directory = work.log, tempfile.mkdtemp(dir=work.scratch)
     base_path, member = base.path or os.path.join(directory, "base.db"), DataDir(os.path.join(directory, "data"))
+
+    # Give an embedded member the base, which is written first if it is no existing file.
     copied = (base.write and base.write(base_path)) or PartialCopy()
     is_index_lost = base.kind is BaseKind.PARTIAL and not base.index
     end = base.index if is_index_lost else log.unbroken_until(base.index)
@@ -299,6 +305,8 @@ def _build(base: _Base, work: _Work) -> _Built:
     with open_damaged(base_path, base_disk) as file:
         base_view = None if file is None else file.view(base.meta or file.metas[0])
         assert base_view is not None, "it has been restored"
+
+        # Correct the base's damaged rows, and let the member apply the log.
         if end > base.index:
             _check_same_cluster(base_view, base.index, log)
         damaged = [row for row in suspect_rows(base_view, base.index, work.puts) if row.is_damaged]
@@ -307,6 +315,8 @@ def _build(base: _Base, work: _Work) -> _Built:
         run_member(member.path, disk)
         shutil.rmtree(member.wal)
         restore_membership(base_view, disk)
+
+        # Compare the result with the member's own db, and find out what it lacks.
         newest = None if work.db is None else work.db.newest_view()
         with open_view(member.db, disk) as view:
             revision = max(last_revision(view), 1)
@@ -469,6 +479,7 @@ def _gaps(after: int, present: list[int], last: int) -> Iterator[tuple[int, int]
 
 
 def _revisions(hole: Hole) -> tuple[int, int]:
+    """The first and last revision that a hole in the bucket `key` may have held; the last is 0 for an open end."""
     first, last = 1, 0
     with suppress(ValueError):
         first = schema.decode_revision(hole.low)[0]

@@ -1,4 +1,8 @@
-"""Checks of a db whose pages are all valid. After a lost write, a page is valid but holds its earlier rows."""
+"""The checks by which salvage.py finds out whether a db with valid pages is complete.
+
+After a lost write, a page is valid but holds its earlier rows. So a db is compared with one that was built from another
+base, and searched for revisions and logged puts that have no row.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +26,8 @@ from balsad.server.storage.bolt.page import LEAF, decode_leaf
 from balsad.server.storage.bolt.tree import View
 
 _INT64_MAX: Final = (1 << 63) - 1
+_FLAGS_AT: Final = 8
+"""The offset of the page type in a bbolt page."""
 RowSummary: TypeAlias = "array[int]"
 """Two numbers for each valid row of the bucket `key`: its revision, negative for the empty row of a revision bump,
 and a hash of its key and value."""
@@ -31,15 +37,16 @@ RowCache: TypeAlias = dict[int, RowSummary]
 
 def have_same_content(first: CopyOnWriteDisk, second: CopyOnWriteDisk) -> bool:
     """Whether two dbs have the same keys, leases, users and roles, however far each has compacted."""
-    with open_view(first.path, first) as one, open_view(second.path, second) as other:
-        if _other_content(one) != _other_content(other):
+    with open_view(first.path, first) as first_view, open_view(second.path, second) as second_view:
+        if _other_content(first_view) != _other_content(second_view):
             return False
-        if first.source == second.source and _have_same_rows(one, other, (first, second)):
+        if first.source == second.source and _have_same_rows(first_view, second_view, (first, second)):
             return True
-        return _live_keys(one) == _live_keys(other)
+        return _live_keys(first_view) == _live_keys(second_view)
 
 
 def _other_content(view: View) -> object:
+    """Everything that is compared besides the keys: the revision, leases, users and roles."""
     names = [[name for name, _ in readable_rows(view, bucket, [])] for bucket in (schema.LEASE, schema.AUTH_USERS)]
     auth = [list(readable_rows(view, bucket, [])) for bucket in (schema.AUTH, schema.AUTH_ROLES)]
     return store_revision(view), names, auth
@@ -57,11 +64,12 @@ def _live_keys(view: View) -> dict[bytes, bytes]:
 
 
 def _have_same_rows(one: View, other: View, disks: Iterable[CopyOnWriteDisk]) -> bool:
-    """Both come from one file. A subtree that neither has rewritten is the same in both, and is not read."""
+    """Whether two views of one file have the same rows. A subtree that neither has rewritten is not read."""
     views = (one, other)
     levels = [[view.bucket(schema.KEY).root] for view in views]
     if [0] in levels:  # an inline bucket
         return False
+    # Descend both trees level by level, dropping the shared pages, until only leaves are left.
     while True:
         common = set(levels[0]) & set(levels[1])
         shared = {page for page in common if all(disk.is_unchanged(page * one.page_size) for disk in disks)}
@@ -72,11 +80,11 @@ def _have_same_rows(one: View, other: View, disks: Iterable[CopyOnWriteDisk]) ->
         if below == levels:
             break
         levels = below
-    return all(row == twin for row, twin in zip_longest(_rows_of(one, levels[0]), _rows_of(other, levels[1])))
+    return all(row == other_row for row, other_row in zip_longest(_rows_of(one, levels[0]), _rows_of(other, levels[1])))
 
 
 def _children(view: View, page_id: int) -> list[int]:
-    return [] if view.first_page(page_id)[8] == LEAF else view.branch(page_id).pages
+    return [] if view.first_page(page_id)[_FLAGS_AT] == LEAF else view.branch(page_id).pages
 
 
 def _rows_of(view: View, leaves: Iterable[int]) -> Iterator[Row]:
@@ -97,7 +105,7 @@ def summarize_rows(view: View, cache: RowCache) -> RowSummary:
 
     def summarize(page_id: int) -> RowSummary:
         if page_id not in cache:
-            if (page := view.page(page_id))[8] == LEAF:
+            if (page := view.page(page_id))[_FLAGS_AT] == LEAF:
                 return summarize_leaf(page)
             cache[page_id] = array("q", b"".join(map(summarize, view.branch(page_id).pages)))
         return cache[page_id]

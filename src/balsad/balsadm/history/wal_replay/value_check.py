@@ -34,6 +34,8 @@ from balsad.server.storage.bolt.tree import View
 
 _MATCHES_FOR_PROOF: Final = 8
 """A row from before the log can equal a failed put. So many of them in the right order do not."""
+_FLAGS_AT: Final = 8
+"""The offset of the page type in a bbolt page."""
 _MISSES_MAX: Final = 64
 """After so many rows in a row that resemble no put, the rest is older than the log."""
 
@@ -60,11 +62,15 @@ class _Miss:
     fingerprint: bytes
     end: int
     newer_matches: int
+    """How many newer rows have their put."""
     start: int = 0
 
 
 def suspect_rows(view: View, index: int, puts: LoggedPuts) -> list[SuspectRow]:
-    """`index` is the db's consistent index. Its pages must have been checked."""
+    """The current rows that the logged puts contradict.
+
+    `index` is the db's consistent index. Its pages must have been checked.
+    """
     if puts.last_index < index:  # the newest rows would seem to contradict the last puts
         return []
     return _Comparison(view, index, puts).suspects()
@@ -97,35 +103,35 @@ class _Comparison:
         """Give each row the newest put that is left and equals it. Returns the rows for which that fails."""
         puts, end = self._puts, self._applied
         misses: list[_Miss] = []
-        unbounded: list[_Miss] = []
-        foreign_servers = 0
+        unbounded: list[_Miss] = []  # the misses whose `start` is set by the next match
+        unlike_rows = 0  # the consecutive rows that resemble no successful put
         for row, stored in _newest_rows(self._view):
-            if not end or foreign_servers > _MISSES_MAX:
+            if not end or unlike_rows > _MISSES_MAX:
                 break
             if not stored.version:  # a deletion, or the empty row of a raised revision
                 continue
             key = stored.key
-            own = fingerprint(key, stored.value)
-            position = puts.find(own, 0, end)
+            row_fingerprint = fingerprint(key, stored.value)
+            position = puts.find(row_fingerprint, 0, end)
             if puts.has_kept_values:
                 position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
             if position < end - 1:
-                similar = puts.find(own[SAME_KEY], position + 1, end)
+                similar = puts.find(row_fingerprint[SAME_KEY], position + 1, end)
                 # Damage can also turn a value into an earlier one of its key.
                 if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
-                    miss = _Miss(row, key, own, end, self._matches)
+                    miss = _Miss(row, key, row_fingerprint, end, self._matches)
                     misses.append(miss)
                     unbounded.append(miss)
-                    foreign_servers += similar < 0 or not self._has_succeeded(puts[similar])
+                    unlike_rows += similar < 0 or not self._has_succeeded(puts[similar])
                     continue
             while unbounded:
                 unbounded.pop().start = position + 1
-            end, foreign_servers = position, 0
+            end, unlike_rows = position, 0
             self._matches += 1
         return misses
 
     def _judge(self, miss: _Miss) -> SuspectRow | None:
-        """None if the row resembles no put, and may be older than the log."""
+        """Decide whether a row without a put is damaged. None if it resembles no put, and may be older than the log."""
         puts = self._puts
         same_key, same_value = self._similar(miss, SAME_KEY), self._similar(miss, SAME_VALUE)
         is_surrounded = self._matches - miss.newer_matches >= _MATCHES_FOR_PROOF
@@ -146,12 +152,15 @@ class _Comparison:
 
     def _similar(self, miss: _Miss, part: slice) -> list[LoggedPut]:
         """The newest put at the row's place that has this part of its fingerprint, and one more that differs."""
-        found: dict[bytes, LoggedPut] = {}
+        by_fingerprint: dict[bytes, LoggedPut] = {}
         end = miss.end
-        while len(found) < 2 and (end := self._puts.find(miss.fingerprint[part], miss.start, end, part.start)) >= 0:
+        while (
+            len(by_fingerprint) < 2
+            and (end := self._puts.find(miss.fingerprint[part], miss.start, end, part.start)) >= 0
+        ):
             put = self._puts[end]
-            found.setdefault(put.fingerprint, put)
-        return list(found.values())
+            by_fingerprint.setdefault(put.fingerprint, put)
+        return list(by_fingerprint.values())
 
     def _has_succeeded(self, put: LoggedPut) -> bool:
         return put.is_unconditional and put.entry_index > self._may_reject_until
@@ -173,7 +182,7 @@ def _newest_rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
     while pages:
         page_id = pages.pop()
         page = view.page(page_id) if bucket.root else bucket.inline
-        if page[8] != LEAF:
+        if page[_FLAGS_AT] != LEAF:
             pages += view.branch(page_id).pages
             continue
         rows, values = decode_leaf(page)

@@ -36,18 +36,18 @@ async def _search(client: Client, absent: Mapping[bytes, Holder], revision: int,
     if start >= newest:
         return set()
     # In a copy of another history, the same revision means other writes.
-    then, keys, held = LiveState(client, start), sorted(absent), set[bytes]()
+    start_state, keys, held = LiveState(client, start), sorted(absent), set[bytes]()
     for at in range(0, len(keys), PART_KEYS):
-        page = await then.load(keys[at : at + PART_KEYS])
+        page = await start_state.load(keys[at : at + PART_KEYS])
         held.update(key for key, kv in page.items() if holder_of(kv) == absent[key])
 
-    found: set[bytes] = set()
+    deleted_by_mistake: set[bytes] = set()
     for deleted_at, deleted in (await _deletions_of(client, held, start, scope)).items():
         if len(deleted) > 1 and await _has_several_leases(LiveState(client, deleted_at - 1), deleted):
             own = held.intersection(deleted)
-            found |= own - await deleted_since(client, own, deleted_at)
+            deleted_by_mistake |= own - await deleted_since(client, own, deleted_at)
         held.difference_update(deleted)
-    return found
+    return deleted_by_mistake
 
 
 async def _deletions_of(client: Client, keys: set[bytes], revision: int, scope: bytes) -> dict[int, list[bytes]]:

@@ -41,7 +41,7 @@ class LiveLeases:
 
 
 class LeaseCheck:
-    """Collects the keys that it leaves out."""
+    """Filters the differences that a rollback would undo, and collects the keys that it leaves out."""
 
     def __init__(
         self,
@@ -52,7 +52,12 @@ class LeaseCheck:
         strips_leases: bool,
         permits_all: bool,
     ) -> None:
-        """`find_mistakes` selects those of some absent keys that were deleted with the keys of other leases."""
+        """`age_s` is the age of the old state.
+
+        `find_mistakes` selects those of some absent keys that were deleted with the keys of other leases.
+        `strips_leases`: the keys will be written without their leases, so none are read.
+        `permits_all`: no key is left out.
+        """
         self.live: set[int] = set()
         """The living leases of the differences that have been yielded."""
         self.held: set[bytes] = set()

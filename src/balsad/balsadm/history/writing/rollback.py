@@ -44,18 +44,20 @@ async def plan_rollback(found: AsyncIterable[Difference], *, without_lease: bool
     A key that had a lease gets it back if that lease is in `leases`, the live ones.
     """
     plan = Plan()
-    async for one in found:
-        guard = 0 if one.new is None else one.new.mod_revision
-        if one.old is None:
-            plan.deletes.append(KeyWrite(one.key, guard, delete_request(one.key)))
+    async for difference in found:
+        guard = 0 if difference.new is None else difference.new.mod_revision
+        if difference.old is None:
+            plan.deletes.append(KeyWrite(difference.key, guard, delete_request(difference.key)))
             continue
         lease = 0
-        if one.old.lease and not without_lease:
-            if one.old.lease not in leases:
-                plan.leased.append(one.key)
+        if difference.old.lease and not without_lease:
+            if difference.old.lease not in leases:
+                plan.leased.append(difference.key)
                 continue
-            lease = one.old.lease
-        elif one.old.lease:
-            plan.stripped.append(one.key)
-        plan.puts.append(KeyWrite(one.key, guard, put_request(one.key, one.old.value, lease=lease)))
+            lease = difference.old.lease
+        elif difference.old.lease:
+            plan.stripped.append(difference.key)
+        plan.puts.append(
+            KeyWrite(difference.key, guard, put_request(difference.key, difference.old.value, lease=lease))
+        )
     return plan
