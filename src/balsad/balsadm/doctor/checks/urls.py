@@ -33,6 +33,7 @@ from balsad.balsadm.survey.table.blockers import url_test_command
 
 _DEFAULT_PEER_PORT: Final = "2380"
 _SUGGESTED: Final = ("peer-url", "client-url-shared", "member-hidden", "cert-names")
+"""Findings that the member list only suggests, and that `broken-link` replaces if it names the same member."""
 _REFUSED: Final = "connection refused"
 
 
@@ -42,7 +43,12 @@ def broken_link(facts: Facts) -> Iterator[Finding]:
         link = obstacle.link
         assert link is not None
         fields: dict[str, object] = {"evidence": {"id": obstacle.id, **obstacle.facts}}
-        kind = "test" if link.test else "renew" if link.is_renewable else link.cause.value
+        if link.test:
+            kind = "test"
+        elif link.is_renewable:
+            kind = "renew"
+        else:
+            kind = link.cause.value
         if facts.has_quorum:  # otherwise the way out of the outage follows
             fields["advice"] = {"id": "broken-link", "variant": kind}
         yield Finding(
