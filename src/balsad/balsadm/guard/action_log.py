@@ -2,6 +2,9 @@
 
     guard/CLUSTER-ID/00000007      {"format": 1, "entry": {"event": "begin", ...}, "after": {...}, "nonce": "..."}
 
+An *action* is an automatic repair. The *journal* (`LogState`) says which action is open, which have failed, and whether
+actions are paused; `after` is that state once the entry is applied.
+
 The writer of entry 7 has read entry 6. The target creates a name only once, so one of two guards that want to begin
 an action is refused. While the target is unreachable, no action begins.
 """
@@ -28,7 +31,7 @@ _ENTRIES_KEPT: Final = 200
 
 
 def open_action_log(context: Context, cluster_id: str = "") -> ActionLog:
-    """The cluster need not respond if its ID is recorded. Raises Problem."""
+    """The selected cluster's action log. The cluster need not respond if its ID is recorded. Raises Problem."""
     cluster_id = cluster_id or known_cluster_id(context) or context.session.cluster_id()
     numbers = state.read(ActionState, state.path_of(ActionState, context.session.connection.title)).numbers
     return ActionLog(context.backups.target(patient=False), cluster_id, numbers.get(cluster_id, 0))

@@ -1,6 +1,9 @@
-"""Running the actions that `rules` finds due.
+"""Runs the guard's automatic repairs (*actions*) that `rules` finds due. daemon.py calls `Actions.check`.
 
     preflight -> observe again -> BEGIN in the action log -> the command -> is the cluster healthy? -> END, notification
+
+The *action log* in the backup target is shared by all guards of the cluster, and the *journal* is its current state.
+The *preflight* checks the hosts before an action; an *obstacle* is the reason why it failed.
 
 An action runs in a thread, and its command in a child process. Both hold a lock on this machine, so that a guard that
 is restarted after a kill can tell a command that still runs from one that was interrupted. It resumes the latter once.
@@ -38,7 +41,7 @@ from balsad.balsadm.survey.api_facts import initial_facts
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
 """Refusals that mean that an operator was first."""
 _MAY_LOSE_WRITES: Final = "loss-not-chosen"
-"""The db file of a busy member cannot always be read. If the doubt lasts, the next preflight reports it."""
+"""A refusal that may pass: a busy member's db file cannot always be read. If it lasts, a preflight reports it."""
 _RESUME: Final = ("recover", "resume")
 _RETRY_S: Final = 30.0
 _SIGNAL_S: Final = 1.0
@@ -136,12 +139,13 @@ class Actions:
             self.failures, self.obstacles, self.is_replacing = (), (), False
             return
         try:
-            self._begin_due(self._decide()[2])
+            _, _, decisions = self._decide()
+            self._begin_due(decisions)
         except FAILURES as error:
             self._report(error)
 
     def _observe_during_preflight(self) -> None:
-        """After a gap in the observations a member would no longer count as lost, and the action would never begin."""
+        """Keep observing while a preflight runs. After a gap, a member would no longer count as lost."""
         with self._observation_lock:
             try:
                 now = time.time()
@@ -174,7 +178,10 @@ class Actions:
         self._last_error = text
 
     def _decide(self) -> tuple[ClusterView | None, LogState | None, Sequence[Decision]]:
-        """The facts are None if no member responds, and the journal is None if the target does not."""
+        """Observe the cluster, and return the facts, the journal and the decision for each enabled action.
+
+        The facts are None if no member responds, and the journal is None if the target does not.
+        """
         now, timings, journal = time.time(), self._timings, None
         history, decisions = self._state.history, tuple[Decision, ...]()
         facts = assess(self._context, self._findings, find_compactor=COMPACTION in self.policy.actions)
@@ -217,11 +224,12 @@ class Actions:
             return journal  # the guard was killed, but its command was not
         with closing(lock):
             outcome = ActionOutcome(Result.CANCELLED)
-            if self._state.acts_since == action.at:
+            has_run_command = self._state.acts_since == action.at
+            if has_run_command:
                 repair = initial_facts(self._context).repair
                 if repair is None:
                     outcome = ActionOutcome(Result.UNKNOWN)
-                elif self._state.resumed == action.at:
+                elif self._state.resumed == action.at:  # it was resumed once already
                     outcome = ActionOutcome(Result.UNHEALTHY, self._context.text("guard.interrupted"))
                 else:
                     self._interrupted = None if repair.is_running else action
@@ -295,6 +303,7 @@ class Actions:
             self._thread.start()
 
     def _act(self, due: Decision) -> None:
+        """Run one action from its preflight to its END entry, unless it is no longer due or another guard is first."""
         context, texts = self._context, self._context.text
         facts = assess(context, self._findings)
         if facts is None:
@@ -358,8 +367,8 @@ class Actions:
         if result["code"] == 0:
             return ActionOutcome(Result.DONE)
         detail = " ".join(error_texts(context, result))
-        passing = _OVERTAKEN if arguments == _RESUME else (*_OVERTAKEN, _MAY_LOSE_WRITES)
-        if result["code"] == REFUSED and any(finding["id"] in passing for finding in result["findings"]):
+        harmless_refusals = _OVERTAKEN if arguments == _RESUME else (*_OVERTAKEN, _MAY_LOSE_WRITES)
+        if result["code"] == REFUSED and any(finding["id"] in harmless_refusals for finding in result["findings"]):
             return ActionOutcome(Result.CANCELLED, detail)
         return ActionOutcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
 

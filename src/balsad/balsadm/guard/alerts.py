@@ -23,6 +23,7 @@ ERROR: Final = "error"
 _ONE_PER_CLUSTER: Final = with_alerting(Alerting.ONE_PER_CLUSTER)
 
 Key = tuple[str, str]
+"""The identity of an alert: its `id` and its `about`."""
 
 
 def alert_key(id: str, about: str) -> Key:
@@ -35,10 +36,13 @@ class Alert:
 
     id: str
     about: str = ""
+    """Its subject, such as a member's name; empty for the whole cluster."""
     severity: str = "warning"
     text: str
     remedy: str = ""
+    """The command that fixes it."""
     otherwise: str = ""
+    """An alternative to that command."""
     facts: Mapping[str, Any] = field(default_factory=dict)
     details: Sequence[str] = ()
     """Further lines of the message."""

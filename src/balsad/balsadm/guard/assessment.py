@@ -1,4 +1,8 @@
-"""Input for the rules: an observation of the cluster, and the preflight checks of an action."""
+"""Input for the guard's automatic repairs (rules.py): an observation of the cluster, and the preflight of an action.
+
+The *preflight* runs once an action is due. It examines what an observation does not show, such as the members' hosts,
+and returns the first *obstacle* as text.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ def assess(
 
 
 def _has_api_server(context: Context) -> bool:
-    """True as well if the key cannot be read."""
+    """Whether a Kubernetes API server compacts this cluster. True as well if its key cannot be read."""
     session = context.session
     try:
         request = session.client.kv.get(_API_SERVER_KEY, serializable=True, count_only=True, timeout=session.timeout_s)
@@ -80,7 +84,10 @@ def _has_api_server(context: Context) -> bool:
 
 
 def _member(member: MemberFacts, findings: frozenset[Key], *, has_metrics: bool) -> Member:
-    """`has_metrics`: without the others' metrics, a member that only this machine cannot reach seems to be down."""
+    """Reduce a member's facts to what the rules need.
+
+    `has_metrics`: without the others' metrics, a member that only this machine cannot reach seems to be down.
+    """
     health = member.health
     return Member(
         name=member.name,
@@ -114,7 +121,10 @@ def preflight(context: Context, facts: ClusterView, due: Decision) -> str:
 
 
 def _member_obstacles(context: Context, facts: ClusterView, name: str) -> Iterator[str]:
-    """`recover` must choose this repair, no operator may be at work, and the others must have the same keys."""
+    """Yield the reasons not to replace a member.
+
+    `recover` must choose this repair, no operator may be at work, and the other members must have the same keys.
+    """
     if context.session.connection.statefulset is not None:
         yield context.text("guard.member-in-pod", member=name)
         return
@@ -133,9 +143,8 @@ def _member_obstacles(context: Context, facts: ClusterView, name: str) -> Iterat
     for finding in result["findings"]:
         if finding["id"] != "hash-differs" or finding["about"] != name:
             yield finding_text(context, finding)
-    if any(source["about"] != name for source in result["result"]["unread"]) and (
-        reason := _keys_differ(context, name)
-    ):
+    lacks_other_hashes = any(source["about"] != name for source in result["result"]["unread"])
+    if lacks_other_hashes and (reason := _keys_differ(context, name)):
         yield reason
 
 
@@ -173,7 +182,7 @@ def _keys_differ(context: Context, name: str) -> str:
 
 
 def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
-    """No member may use auto-compaction, and the revisions to be compacted must be archived."""
+    """Yield the reasons not to compact: a member may use auto-compaction, or the revisions are not archived yet."""
     for name, urls in _peer_urls(context).items():
         installation = inspect_member(context.session, KnownMember(name=name, peer_urls=urls))
         host, server = installation.host, installation.server

@@ -33,6 +33,8 @@ _BACKUP_S_MAX: Final = 3600.0
 _FAILURE_S: Final = 60.0
 """How long an error of the archiver must last to be an alert."""
 _SEGMENTS_BEHIND: Final = 3
+"""The archiver may lag by this many of its segment intervals, if that is longer than `Timings.behind_s`."""
+# The IDs of the alerts.
 COPY_FAILING: Final = "backup-copy-failing"
 STALLED: Final = "guard-follow"
 _BACKUP: Final = "guard-backup"
@@ -48,6 +50,8 @@ _FOR_ONE_TARGET: Final = frozenset({*_REMEDIES.values(), CHECK_TARGET})
 
 
 class Backups:
+    """The guard has one for each of its two targets. The second one is idle without a second target."""
+
     def __init__(self, context: Context, timings: Timings, tested_at: float) -> None:
         self._context, self._timings = context, timings
         self.tested_at = tested_at or time.time()
@@ -57,6 +61,7 @@ class Backups:
         """When the archiver was last seen to keep up."""
         self._backing_up_until = 0.0
         self._tests_for_active = False
+        """Whether this standby runs the restore test, because the active guard lacks the secret key."""
         self._failures = dict.fromkeys(_REMEDIES, "")
         """By alert ID, why the last attempt failed."""
         self._stop = threading.Event()
@@ -87,7 +92,7 @@ class Backups:
         return at < self._backing_up_until
 
     def alerts(self, now: float) -> list[Alert]:
-        """The second target has one alert, under the ID of `doctor`'s finding."""
+        """The current alerts. The second target has at most one, under the ID of `doctor`'s finding."""
         alerts = self._alerts(now)
         if not self._context.selects_copy:
             return alerts

@@ -37,8 +37,10 @@ def run_check(context: Context) -> CheckResult:
             remedy=context.session.for_any_machine(balsadm("doctor")),
         )
         return CheckResult(now=now, found=[failure], is_blind=True)
-    news, silent = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
-    findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in news]
+    alerted_as_info, silent_member_ids = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
+    findings = [
+        finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in alerted_as_info
+    ]
     causes = [_to_alert(context, finding, findings) for finding in findings if "cause" not in finding]
     sources = report["result"].get("unread", ())
     # A guard without ssh never reads the other hosts, which must not keep the alerts about its own open.
@@ -50,7 +52,7 @@ def run_check(context: Context) -> CheckResult:
         symptoms=frozenset(alert_key(finding["id"], finding["about"]) for finding in findings if "cause" in finding),
         unchecked=frozenset(id for id, check in CHECKS.items() if unread.intersection(check.needs)),
         unexamined=frozenset((id, name) for id in CHECKS if RESOURCES in CHECKS[id].needs for name in unread_hosts),
-        silent=frozenset(finding["about"] for finding in findings if finding["id"] in silent),
+        silent=frozenset(finding["about"] for finding in findings if finding["id"] in silent_member_ids),
         # An ID that is not a check's is an error that ended `doctor` itself.
         is_blind=any(finding["id"] in OUTAGES or finding["id"] not in CHECKS for finding in findings),
     )
@@ -93,7 +95,7 @@ def as_one_outage(result: CheckResult, known: Iterable[Alert]) -> CheckResult:
 
 
 def without_replacement_steps(result: CheckResult) -> CheckResult:
-    """A member that is being replaced is unnamed and unstarted for a while. No alert may advise removing it."""
+    """Drop the alerts that a member's replacement causes: it is unnamed and unstarted for a while."""
     alerts = [
         alert
         for alert in result.found
@@ -104,14 +106,14 @@ def without_replacement_steps(result: CheckResult) -> CheckResult:
 
 
 def without_missing_backup(result: CheckResult) -> CheckResult:
-    """The backup that is running will fix these. If it fails, that is reported instead."""
+    """Drop the alerts that the running backup will fix. If it fails, that is reported instead."""
     pending = with_alerting(Alerting.EXPECTED_BEFORE_BACKUP)
     alerts = [alert for alert in result.found if alert.id not in pending]
     return replace(result, found=alerts, unchecked=result.unchecked | pending)
 
 
 def without_missing_copy(result: CheckResult) -> CheckResult:
-    """The same for the second target."""
+    """Like `without_missing_backup`, for the second target."""
     causes = with_alerting(Alerting.EXPECTED_BEFORE_BACKUP)
     pending = [alert for alert in result.found if alert.facts.get("cause") in causes]
     alerts = [alert for alert in result.found if alert not in pending]

@@ -52,6 +52,7 @@ _FLUSH_S: Final = 25.0
 """How long the archivers may take to store their last changes. systemd kills the service after 30 s."""
 _PROBED: Final = checks.OUTAGES | {"alarm-space"}
 """The findings that `OutageProbe` can confirm."""
+# The findings that keep the archiver from storing changes.
 _NO_BACKUPS: Final = checks.OUTAGES | {"backup-target-full", "backup-target-unreachable", "cluster-mismatch"}
 _EXPLAINED_BY: Final[Mapping[str, frozenset[str]]] = {
     STALLED: _NO_BACKUPS,
@@ -150,7 +151,10 @@ class Guard:
     # ---- checks
 
     def _check(self) -> bool:
-        """Returns False if the result was discarded, so that the check must be repeated."""
+        """Run `doctor`, begin a due action, and queue the alerts.
+
+        Returns False if the result was discarded, so that the check must be repeated.
+        """
         ended_count = self._actions.ended_count
         result = checks.run_check(self._context)
         if self._stop.is_set():
@@ -271,7 +275,7 @@ class Guard:
 
 
 def _without_outside_view(result: CheckResult, *, is_stalled: bool) -> CheckResult:
-    """This guard is running, and its own error says more than what `doctor` sees of it in the target."""
+    """Turn `doctor`'s findings about this guard into symptoms: it is running, and its own error says more."""
     keys = {("guard-lost", socket.gethostname())}
     if is_stalled:
         keys |= {alert.key for alert in result.found if alert.id == "changes-behind"}
@@ -281,5 +285,6 @@ def _without_outside_view(result: CheckResult, *, is_stalled: bool) -> CheckResu
 
 
 def _archiver_settings(connection: Connection) -> tuple[Connection, dict[str, object]]:
+    """The settings whose change requires a restart of the archivers."""
     settings = {} if connection.cluster is None else connection.cluster.settings
     return replace(connection, cluster=None), {name: settings.get(name) for name in ("id", "backup")}

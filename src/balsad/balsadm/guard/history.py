@@ -1,4 +1,8 @@
-"""One observation of a cluster, and since when its conditions have held. `observe` records each observation."""
+"""The input of the guard's automatic repairs (rules.py), as plain values, and the guard's intervals.
+
+A `ClusterView` is one observation of the cluster. `observe` adds it to the `History`, which records since when each
+condition has held, such as a member that is down. An *action* is an automatic repair.
+"""
 
 from __future__ import annotations
 
@@ -76,6 +80,7 @@ class Member:
     is_degraded: bool = False
     """It responds, but lags, is partitioned or waits for a quorum."""
     is_foreign: bool = False
+    """A server of another cluster responds at its address."""
     may_be_running: bool = False
     """It does not respond to this machine, but may be serving others."""
     is_corrupt: bool = False
@@ -105,6 +110,7 @@ class ClusterView:
     members: tuple[Member, ...] = ()
     has_leader: bool = True
     is_full: bool = False
+    """Whether there is a NOSPACE alarm."""
     repair: str = ""
     """The ID of an unfinished repair on this machine."""
     revision: int = 0
@@ -157,6 +163,7 @@ class History:
 
 
 def observe(history: History, facts: ClusterView, now: float, timings: Timings) -> History:
+    """The history after one more observation. After a gap in the observations, all durations begin again."""
     recent = history if 0 <= now - history.looked <= timings.gap_s else History()
     slow_leader = facts.slow_leader
     fast_since = now if slow_leader else recent.fast_since or now

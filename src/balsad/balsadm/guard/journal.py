@@ -2,8 +2,8 @@
 
     idle --begin--> one action is open --end--> idle
 
-`Result` lists how an action can end. Entries have one order, and each is derived from the state before it, so only
-one of two guards can begin. The field names are stored in the action log.
+An *action* is an automatic repair. `Result` lists how one can end. Entries have one order, and each is derived from the
+state before it, so only one of two guards can begin. The field names are stored in the action log.
 """
 
 from __future__ import annotations
@@ -83,11 +83,14 @@ class LogState:
 
     number: int = 0
     open: ActionRecord | None = None
+    """The action that has begun and not ended."""
     ended: float = 0.0
+    """When the last action ended."""
     paused_until: float = 0.0
     begun: Mapping[str, float] = field(default_factory=dict)
     """When each action last began."""
     failed: tuple[ActionRecord, ...] = ()
+    """The actions that are not tried again until `guard resume`."""
     stopped: ActionRecord | None = None
     """The action after which the cluster was unhealthy."""
     maintenance: Maintenance | None = None

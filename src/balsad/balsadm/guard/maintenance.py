@@ -30,6 +30,7 @@ from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
 _OPERATIONS: Final = {DEFRAGMENTATION: SPACE}
 """The kind of operation that an action runs, where it has another name."""
 _OPENING_S: Final = 600.0
+"""How long a window stays open after it was opened or renewed."""
 _GRACE_S: Final = 60.0
 """A check that began during a restart may end after it."""
 _SIDE_EFFECTS: Final = with_alerting(Alerting.EXPECTED_OF_OPERATION)
@@ -47,7 +48,7 @@ def is_planned(window: Maintenance, alert: Alert, now: float) -> bool:
 
 
 def pause(log: ActionLog, until: float) -> LogState:
-    """Raises Problem."""
+    """Suspend all automatic repairs until this time. Raises Problem."""
     return _append(log, lambda _: Entry(event=Event.PAUSE, at=time.time(), by=socket.gethostname(), until=until))
 
 
@@ -163,5 +164,8 @@ class Window:
 
 
 def _is_recent(written: float) -> bool:
-    """An older claim has a dead holder, or one that also holds the lease or the hosts. It expires before those."""
+    """Whether a claim in the action log still blocks other commands. It expires sooner than the cluster's lock.
+
+    The holder of an older claim is dead, or also holds the cluster's lease or its hosts.
+    """
     return abs(time.time() - written) < TIMING.lock_ttl_s * 2 / 3

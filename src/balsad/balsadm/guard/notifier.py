@@ -1,4 +1,8 @@
-"""`Notifier`: takes the result of each check, and queues the alerts and resolutions that are due."""
+"""`Notifier`: takes the result of each check, and queues the alerts and resolutions that are due.
+
+A *channel* is a destination, such as a webhook. A *claim* is a guard's record in the backup target that it has sent an
+alert to a channel, so that the other guards do not repeat it (claims.py).
+"""
 
 from __future__ import annotations
 

@@ -113,6 +113,7 @@ def parse_hours(text: str) -> Hours:
 
 
 def is_within(hours: Hours, now: float) -> bool:
+    """Whether a time is in any of the ranges. One that ends before it begins spans midnight."""
     at = datetime.fromtimestamp(now)
     minute = 60 * at.hour + at.minute
     return any(first <= minute < last if first < last else minute >= first or minute < last for first, last in hours)
@@ -239,7 +240,7 @@ def _find_full_database(inputs: RuleInputs) -> list[Decision]:
 
 
 def _space_blockers(inputs: RuleInputs, _about: str) -> Iterator[Reason]:
-    """A member does not serve while it is defragmented."""
+    """If a voter is unhealthy, the others must be able to spare one: it does not serve while it is defragmented."""
     voters = inputs.facts.voters
     healthy = [voter for voter in voters if voter.is_healthy]
     if len(healthy) < len(voters) and not _is_majority(inputs.facts, healthy[:-1]):

@@ -35,6 +35,7 @@ class UpgradeWatcher:
 
 
 def _installed() -> tuple[int, int] | None:
+    """The inode and modification time of the package's `__init__.py`, which identify an installation; None if gone."""
     try:
         status = os.stat(balsad.__file__)
     except OSError:
