@@ -1,4 +1,4 @@
-"""A call of the client that failed, for people: who was asked, why, and what to do."""
+"""Converts a failed call of the client to a `Problem`, which says what was contacted, why it failed, and what to do."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class UnreachableError(Unreachable):
 
 
 def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Problem:
-    """`user` is the name that was used, empty for none."""
+    """`asked` are the endpoints of the call. `user` is the name that was used, empty for none."""
     from balsad.client.errors import CallTimeoutError
 
     endpoints = ", ".join(asked)

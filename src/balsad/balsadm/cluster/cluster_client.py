@@ -67,12 +67,12 @@ class BlockingClient:
         return self.loop.run(call)
 
     def until(self, what: str, check: Callable[[], T | None], seconds: float | None = None, *, member: str = "") -> T:
-        """Retry until there is a response, ignoring refusals and timeouts. Raises Problem.
+        """Call `check` until it returns something other than None, ignoring RequestError. Raises Problem.
 
         `what` selects the text `wait.WHAT`, which may name the `member`.
         """
         seconds = TIMING.wait_s if seconds is None else seconds
-        began, last, is_announced = self.loop.time(), "", False
+        began, last_error, is_announced = self.loop.time(), "", False
         watched_at = began
         while True:
             try:
@@ -80,10 +80,10 @@ class BlockingClient:
                 if result is not None:
                     return result
             except RequestError as error:
-                last = error.text
+                last_error = error.text
             waited_s = self.loop.time() - began
             if waited_s > seconds:
-                raise self._expired(what, member, seconds, last)
+                raise self._expired(what, member, seconds, last_error)
             if waited_s >= TIMING.quiet_s and not is_announced:
                 self.announce_wait(what, seconds, member=member)
                 is_announced = True
@@ -221,7 +221,7 @@ class ClusterClient(BlockingClient):
             self.client = self.client.only(*wanted)
 
     def disconnect(self) -> None:
-        """Before a member is stopped. etcd waits 6 s for a client that does not respond to its GOAWAY."""
+        """Close all connections, before a member is stopped: etcd waits 6 s for a client that ignores its GOAWAY."""
         self.client.channel.disconnect()
         self.session.disconnect()
 

@@ -1,6 +1,7 @@
-"""The connection to the cluster that is meant.
+"""Selects the cluster of a command, and builds its client. The first of these sources wins:
 
-    --endpoints and its like > --cluster > ETCDCTL_* > BALSAD_CLUSTER > the file's default > this machine
+    --endpoints and the other connection flags > --cluster > ETCDCTL_* > BALSAD_CLUSTER > the file's default
+        > this machine
 
 A cluster that was named beats the environment as a whole: a forgotten ETCDCTL_ENDPOINTS must never aim a repair at
 another cluster. Endpoints that all belong to one known cluster mean that cluster, wherever they come from.
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 
 LOCAL: Final = "127.0.0.1:2379"
 KEEPALIVE_S: Final = 10.0
-_TEXTS: Final = ("cacert", "cert", "key", "user", "password", "discovery-srv")
+_STRING_SETTINGS: Final = ("cacert", "cert", "key", "user", "password", "discovery-srv")
 """Settings that flags, the environment and the cluster file name alike."""
 
 
@@ -132,7 +133,7 @@ class Connection:
 
     @property
     def user_name(self) -> str:
-        """The user without the password that may stand behind it; empty for none."""
+        """The NAME of `user`, which may be NAME:PASSWORD; empty for none."""
         return self.user.partition(":")[0]
 
     @property
@@ -164,7 +165,10 @@ class Connection:
 
 
 def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Connection:
-    """Raises Problem for an unknown cluster."""
+    """The connection that the flags, the environment and the cluster file select.
+
+    Raises Problem for an unknown name.
+    """
     connection = with_flags(_base(flags, environ, known), flags)
     cluster = connection.cluster or known.by_endpoints(list(connection.endpoints))
     connection = replace(connection, cluster=cluster, statefulset=_statefulset(cluster, connection.endpoints))
@@ -178,13 +182,14 @@ def _statefulset(cluster: KnownCluster | None, endpoints: Sequence[str] = ()) ->
 
 
 def with_flags(base: Connection, flags: FlagSet) -> Connection:
-    changed = _texts([name for name in _TEXTS if flags.flags[name].changed], flags.text)
+    """Override a connection with the flags that were given. Raises Problem."""
+    changed = _connection_fields([name for name in _STRING_SETTINGS if flags.flags[name].changed], flags.text)
     if ":" in changed.get("user", ""):
         changed.setdefault("password", "")  # in place of the one in `password-file`
     if flags.flags["insecure-skip-tls-verify"].changed:
         changed["insecure_skip_tls_verify"] = flags.on("insecure-skip-tls-verify")
     if flags.flags["endpoints"].changed:
-        changed["endpoints"] = tuple(one.strip() for one in flags.texts("endpoints") if one.strip())
+        changed["endpoints"] = tuple(url.strip() for url in flags.texts("endpoints") if url.strip())
         if not changed["endpoints"]:
             raise Problem("no-endpoints", code=USAGE)
         changed["is_named"] = changed["has_endpoints"] = True
@@ -200,7 +205,7 @@ def _base(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Con
     if from_environment is not None:
         return from_environment
     if flags.flags["endpoints"].changed or flags.flags["discovery-srv"].changed:
-        # Another cluster's certificates have no business there, unless it is that one.
+        # The default cluster's credentials must not be sent to other endpoints.
         cluster = known.by_endpoints(flags.texts("endpoints"))
         return Connection(endpoints=(LOCAL,)) if cluster is None else connection_of_cluster(cluster)
     if name := environ.get("BALSAD_CLUSTER"):
@@ -212,20 +217,22 @@ def _base(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Con
     return Connection(endpoints=(LOCAL,), is_named=False, has_endpoints=False)
 
 
-def _texts(names: Sequence[str], get: Callable[[str], str]) -> dict[str, Any]:
+def _connection_fields(names: Sequence[str], get: Callable[[str], str]) -> dict[str, Any]:
     return {name.replace("-", "_"): get(name) for name in names}
 
 
 def connection_of_cluster(cluster: KnownCluster) -> Connection:
     if not cluster.endpoints:
         raise Problem("cluster-without-endpoints", code=USAGE, name=cluster.name, path=cluster.path)
-    texts = _texts(_TEXTS, cluster.text) | {"password": _read_password(cluster.text("password-file"))}
+    fields = _connection_fields(_STRING_SETTINGS, cluster.text) | {
+        "password": _read_password(cluster.text("password-file"))
+    }
     is_insecure = bool(cluster.settings.get("insecure-skip-tls-verify", False))
     endpoints = tuple(cluster.endpoints)
     if statefulset := _statefulset(cluster):
-        texts |= {name: texts[name] or statefulset.local_path(name) for name in ("cacert", "cert", "key")}
+        fields |= {name: fields[name] or statefulset.local_path(name) for name in ("cacert", "cert", "key")}
     return Connection(
-        cluster=cluster, endpoints=endpoints, statefulset=statefulset, insecure_skip_tls_verify=is_insecure, **texts
+        cluster=cluster, endpoints=endpoints, statefulset=statefulset, insecure_skip_tls_verify=is_insecure, **fields
     )
 
 
@@ -239,12 +246,14 @@ def _of_environment(environ: Mapping[str, str]) -> Connection | None:
     def get(name: str) -> str:
         return environ.get("ETCDCTL_" + name.upper().replace("-", "_"), "")
 
-    if not any(get(name) for name in ("endpoints", *_TEXTS) if name != "password"):
+    if not any(get(name) for name in ("endpoints", *_STRING_SETTINGS) if name != "password"):
         return None
-    endpoints = tuple(one.strip() for one in get("endpoints").split(",") if one.strip())
+    endpoints = tuple(url.strip() for url in get("endpoints").split(",") if url.strip())
     is_insecure = get("insecure-skip-tls-verify").lower() in ("1", "t", "true")
     connection = Connection(
-        endpoints=endpoints or (LOCAL,), insecure_skip_tls_verify=is_insecure, **_texts(_TEXTS, get)
+        endpoints=endpoints or (LOCAL,),
+        insecure_skip_tls_verify=is_insecure,
+        **_connection_fields(_STRING_SETTINGS, get),
     )
     return replace(connection, has_endpoints=bool(endpoints))
 
@@ -268,13 +277,13 @@ def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
         password=password,
         tls=_tls(connection, endpoints),
         dial_timeout_s=connection.dial_timeout_s,
-        # A long answer, such as a snapshot, ends when its member is gone.
+        # So that a long response, such as a snapshot, ends when its member is gone.
         keepalive_time_s=KEEPALIVE_S,
         loop=routes.routed_loop(loop, endpoints),
         either_mode=True,
         allows_plain=True,
     )
-    # Problems say it.
+    # balsadm explains connection errors itself, as a Problem.
     client.channel.explains = False
     client.channel.login_history = routes.login_history()
     return client
@@ -312,7 +321,7 @@ def _ask_password(console: Console, user: str) -> str:
 def _tls(connection: Connection, endpoints: Sequence[str]) -> SSLContext | None:
     """None where nothing asks for TLS. Raises Problem for a file that is missing or wrong."""
     files = (connection.cert, connection.key, connection.cacert)
-    if not any(files) and not any(one.lower().startswith(("https:", "unixs:")) for one in endpoints):
+    if not any(files) and not any(url.lower().startswith(("https:", "unixs:")) for url in endpoints):
         return None
     if connection.statefulset is not None:
         connection.statefulset.fetch_files(*files)
@@ -323,7 +332,7 @@ def _tls(connection: Connection, endpoints: Sequence[str]) -> SSLContext | None:
 
 
 def page_tls(connection: Connection) -> SSLContext | None:
-    """The same certificates for web pages; None without TLS."""
+    """The TLS context for HTTP/1.1 requests to the members, such as for /metrics; None without TLS."""
     context = _tls(connection, connection.endpoints)
     if context is not None:
         context.set_alpn_protocols(["http/1.1"])

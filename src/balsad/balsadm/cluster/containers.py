@@ -27,8 +27,8 @@ def own_addresses(pid: str) -> list[str]:
     if not pid or shares_namespace(pid, "net"):
         return []
     with suppress(OSError):
-        found = _LOCAL_ADDRESS.findall(Path(f"/proc/{pid}/net/fib_trie").read_text())
-        return [address for address in dict.fromkeys(found) if not address.startswith("127.")]
+        addresses = _LOCAL_ADDRESS.findall(Path(f"/proc/{pid}/net/fib_trie").read_text())
+        return [address for address in dict.fromkeys(addresses) if not address.startswith("127.")]
     return []
 
 
@@ -51,6 +51,7 @@ def _resolves(name: str) -> bool:
 
 
 def _containers() -> Iterator[str]:
+    """The PIDs of the etcd and balsad processes whose cgroup has a container ID."""
     with suppress(OSError):
         for pid in filter(str.isdecimal, os.listdir("/proc")):
             with suppress(OSError), open(f"/proc/{pid}/comm") as name:

@@ -9,6 +9,7 @@
      "progress": {"prod": {"cluster_id": "1ffab5c9fbd3e060", "revision": 90210, "at": "2027-01-04T09:12:55Z"}}}
 
 A member with stale data reports an old member list. Within one cluster, the higher index wins.
+The functions below call these member lists *notes*.
 `progress` is optional. It has a revision that the cluster has served: see progress_record.py.
 """
 
@@ -167,22 +168,24 @@ def read_notes(path: str, cluster: str) -> tuple[Membership, ...]:
 def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) -> bool:
     """Record the members if they changed; returns whether they did. Does nothing where this user may not write.
 
-    Another cluster's members, or those of an earlier index, are not taken. `is_new`: the cluster was added or rebuilt,
-    so its id is another one.
+    A list of another cluster ID, or of an earlier index, is ignored. `is_new` accepts another ID, for a cluster that
+    was added or rebuilt.
     """
     recorded = read_notes(path, cluster)
     if not found.members or not all(member.name for member in found.members):
         return False  # one that was just added has no name yet
     last = recorded[-1] if recorded else None
     if last is not None and last.cluster_id:
-        is_same = last.cluster_id == found.cluster_id
-        if (not is_same and not is_new) or (is_same and (found.members == last.members or found.index < last.index)):
+        if last.cluster_id != found.cluster_id:
+            if not is_new:
+                return False
+        elif found.members == last.members or found.index < last.index:
             return False
     return replace_notes(path, cluster, (*recorded, found))
 
 
 def replace_notes(path: str, cluster: str, recorded: Sequence[Membership]) -> bool:
-    """Returns False where this user may not write."""
+    """Overwrite the recorded member lists of a cluster. Returns False where this user may not write."""
     return _store(path, _CLUSTERS, cluster, [to_plain(membership) for membership in recorded[-_KEPT:]])
 
 

@@ -33,6 +33,9 @@ PROBE_TIMEOUT_S: Final = 3.0
 _IDENTIFY_TIMEOUT_S: Final = 1.0
 _STARTUP_WAIT_S: Final = 2.0
 _LEADER_WAIT_S: Final = 0.5
+# In place of the cluster ID of an endpoint:
+_NO_RESPONSE: Final = ""
+_NEEDS_LOGIN: Final = "?"
 
 
 @dataclass(slots=True)
@@ -221,7 +224,7 @@ def _is_emptied_founder(alone: StatusResponse | None, listing: StatusResponse | 
 
 
 async def _list_members(client: Client, timeout_s: float) -> MemberListResponse:
-    """Each attempt goes to the next endpoint. A member without a leader cannot validate a new token, and blocks."""
+    """Get the member list, trying each endpoint briefly: a member without a leader blocks on a new token."""
     for _ in range(len(client.endpoints) - 1 if client.channel.token else 0):
         try:
             return await client.cluster.members(linearizable=False, timeout=min(timeout_s, _IDENTIFY_TIMEOUT_S))
@@ -380,9 +383,9 @@ async def without_foreign_endpoints(
                 return f"{(await single.maintenance.status(timeout=_IDENTIFY_TIMEOUT_S)).header.cluster_id:x}"
         except AuthFailedError:
             rejecting.append(endpoint)
-            return ""
+            return _NO_RESPONSE
         except RequestError as error:
-            return "?" if isinstance(error, UserEmptyError) else ""
+            return _NEEDS_LOGIN if isinstance(error, UserEmptyError) else _NO_RESPONSE
 
     if not cluster_id and needs_one_cluster:
         if others_id and other_urls and not any(await run_concurrently(client, map(id_at, endpoints))):
@@ -392,15 +395,16 @@ async def without_foreign_endpoints(
     if not cluster_id or len(endpoints) + len(other_urls) < 2:
         return client
     ids = await run_concurrently(client, map(id_at, endpoints))
-    own = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in ("", "?", cluster_id)]
-    if cluster_id not in ids and "?" not in ids:
+    not_foreign = (_NO_RESPONSE, _NEEDS_LOGIN, cluster_id)
+    own = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in not_foreign]
+    if cluster_id not in ids and _NEEDS_LOGIN not in ids:
         others = zip(other_urls, await run_concurrently(client, map(id_at, other_urls)), strict=True)
         if responding := [url for url, id in others if id == cluster_id]:
             own, ids = responding, [cluster_id]
         elif rejecting and not any(ids) and set(rejecting).isdisjoint(endpoints):
             own, ids = rejecting, [cluster_id]  # The login there fails, which says more than the silent endpoints.
-    is_there = cluster_id in ids or (may_be_silent and 2 * len(own) > len(endpoints))
-    if own == list(endpoints) or not is_there:
+    is_cluster_found = cluster_id in ids or (may_be_silent and 2 * len(own) > len(endpoints))
+    if own == list(endpoints) or not is_cluster_found:
         return client
     kept = client.only(*own)
     await client.close()
@@ -408,7 +412,10 @@ async def without_foreign_endpoints(
 
 
 async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> Client:
-    """In a tie the larger cluster wins, as in `member_records.newest`. Endpoints that do not respond are kept."""
+    """A client of the cluster that most endpoints belong to, and of the endpoints that do not respond.
+
+    In a tie the larger cluster wins, as in `member_records.newest`.
+    """
     ids: dict[str, int] = {}
     sizes: dict[str, int] = {}
 
@@ -432,8 +439,13 @@ async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> 
 
 
 async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mapping[str, int]) -> list[str]:
-    """Compare each server that is alone with those that have its cluster ID and more members."""
-    pairs = [(one, other) for one in ids for other in ids if ids[one] == ids[other] and 1 == sizes[one] < sizes[other]]
+    """The endpoints for which `_is_emptied_founder` holds. `ids` are their cluster IDs, `sizes` member counts."""
+    pairs = [
+        (alone, other)
+        for alone in ids
+        for other in ids
+        if ids[alone] == ids[other] and 1 == sizes[alone] < sizes[other]
+    ]
     emptied = []
     for pair in pairs:
         with suppress(RequestError):

@@ -42,7 +42,7 @@ class Metrics:
         return {labels[label]: value for labels, value in self._samples(name) if label in labels}
 
     def sums_by_label(self, name: str, label: str, **wanted: str) -> dict[str, float]:
-        """The sums of a metric by one of its labels, over all the others or with some."""
+        """The sums of a metric by one of its labels, over the samples that have the `wanted` label values."""
         sums: dict[str, float] = {}
         for labels, value in self._samples(name):
             if label in labels and wanted.items() <= labels.items():
@@ -50,7 +50,10 @@ class Metrics:
         return sums
 
     def buckets(self, name: str, **wanted: str) -> tuple[list[float], list[float]]:
-        """A histogram over all its labels, or with some: its bounds, and the counts between them and above the last."""
+        """A histogram, summed over the samples that have the `wanted` label values.
+
+        Returns its finite upper bounds, and the count in each bucket. The last count is of the values above them.
+        """
         sums: dict[float, float] = {}
         for labels, count in self._samples(name + "_bucket"):
             if wanted.items() <= labels.items():

@@ -67,7 +67,10 @@ class ProgressRecord:
         return None
 
     def _by_index(self, found: Membership, revision: int) -> Setback | None:
-        """A restore by hand also begins a new log, but keeps a revision that so short a log cannot have reached."""
+        """Detect a setback by the log index, where no revision is recorded.
+
+        A restore by hand also begins a new log, but keeps a revision that so short a log cannot have reached.
+        """
         for last in self._memberships[-1:]:
             if last.cluster_id == found.cluster_id and revision <= found.index < last.index:
                 return Setback(unit="index", present=found.index, earlier=last.index, seen_at=last.at)

@@ -69,7 +69,10 @@ def _disconnected_from(follower: MemberStatus, member_ids: set[int], tls: SSLCon
 
 
 def _heard_by(endpoint: str, member_ids: set[int], tls: SSLContext | None) -> set[int]:
-    """Raises OSError, HTTPException; ValueError if the metrics are not the leader's."""
+    """The members from which the leader at `endpoint` receives bytes within a few samples of its metrics.
+
+    Raises OSError, HTTPException; ValueError if the metrics are not the leader's.
+    """
     from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 
     first = fetch_metrics(endpoint, tls)[0]

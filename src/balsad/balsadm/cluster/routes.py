@@ -1,7 +1,8 @@
-"""Every connection to a member is opened here: in pods, containers or behind ssh, its own address is no route.
+"""Opens every connection to a member. One in a pod, in a container or behind ssh is not reached at its own address.
 
-Their URLs stay as they are everywhere else, so certificates are verified against the members' real names. A process
-works on one cluster, which `select` names.
+A *route* is the address that is dialed instead: a port forward, a container's address, or the socket of an ssh tunnel.
+The members' URLs stay as they are everywhere else, so certificates are verified against their real names. A process
+works on one cluster, so the choice is global: `select`, `select_containers` and `offer_tunnels` set it.
 """
 
 from __future__ import annotations
@@ -82,7 +83,10 @@ def open_statefulset(settings: Mapping[str, Any], endpoints: Sequence[str] = ())
 
 
 def select(statefulset: StatefulSet | None) -> None:
-    """Called when a cluster is used, not when it is read from the file: a service may reject a changed file."""
+    """Route connections to the pods of this StatefulSet; with None, to no pods.
+
+    It is called when a cluster is used, not when it is read from the file: a service may reject a changed file.
+    """
     _selection.statefulset = statefulset
 
 
@@ -91,7 +95,7 @@ def select_containers(containers: Containers) -> None:
 
 
 def offer_tunnels(tunnels: Tunnels, endpoints: Sequence[str]) -> None:
-    """They are used if no endpoint is reached otherwise."""
+    """Route connections through ssh tunnels if no endpoint is reached otherwise."""
     if not (_selection.tunnels or _selection.containers) and tunnels.are_needed(list(map(_split, endpoints))):
         _selection.tunnels = tunnels
 
@@ -108,7 +112,7 @@ def is_unreachable(url: str) -> bool:
 
 
 def login_history() -> LoginHistory:
-    """That of the selected cluster, for all its clients."""
+    """The login history that all clients of the selected cluster share."""
     from balsad.client.channel import LoginHistory
 
     _selection.logins = _selection.logins or LoginHistory()
@@ -116,7 +120,7 @@ def login_history() -> LoginHistory:
 
 
 def prepare(urls: Sequence[str]) -> None:
-    """Call it before the timeouts of requests to these URLs begin. Raises Problem."""
+    """Open the ssh tunnels to these URLs, if any are used, before the timeouts of requests begin. Raises Problem."""
     if _selection.tunnels is not None:
         _selection.tunnels.prepare(list(map(_split, urls)))
 
@@ -228,7 +232,10 @@ def _split(url: str) -> tuple[str, int]:
 
 
 def _route(host: str, port: int) -> _Route:
-    """Raises OSError. No other address that a pod advertises is contacted: here, it would be another server's."""
+    """The address to dial for a member's host and port. Raises OSError.
+
+    No other address that a pod advertises is contacted: here, it would be another server's.
+    """
     statefulset = selected()
     if statefulset is None:
         router = _selection.containers or _selection.tunnels

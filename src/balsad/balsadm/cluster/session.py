@@ -70,10 +70,10 @@ class ClusterSession:
     def connection(self) -> Connection:
         from balsad.balsadm.cluster.connection import connection_of
 
-        found = self.complete(connection_of(self._flags, os.environ, self.cluster_file))
-        self.cluster_name = found.name
-        self.runs_in_pods = found.statefulset is not None
-        return found
+        connection = self.complete(connection_of(self._flags, os.environ, self.cluster_file))
+        self.cluster_name = connection.name
+        self.runs_in_pods = connection.statefulset is not None
+        return connection
 
     @property
     def recorded_id(self) -> str:
@@ -204,12 +204,12 @@ class ClusterSession:
 
     @property
     def other_urls(self) -> tuple[str, ...]:
-        """Noted addresses of members, for when the cluster file's lead nowhere; none with --endpoints."""
+        """The recorded client URLs of members, for when the cluster file's endpoints fail; none with --endpoints."""
         cluster = self.connection.cluster
         if cluster is None or tuple(cluster.endpoints) != self.connection.endpoints:
             return ()
-        recorded = [one for one in self.recorded if self.recorded_id in ("", one.cluster_id)][-1:]
-        urls = (url for one in recorded for member in one.members for url in member.client_urls)
+        recorded = [record for record in self.recorded if self.recorded_id in ("", record.cluster_id)][-1:]
+        urls = (url for record in recorded for member in record.members for url in member.client_urls)
         return tuple(url for url in urls if url not in self.connection.endpoints)
 
     def cluster_id(self) -> str:

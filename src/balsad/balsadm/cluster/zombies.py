@@ -34,9 +34,10 @@ def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership
 
 
 def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: Sequence[Membership]) -> bool:
-    """A cluster that is reinstalled with the same flags has its first IDs again, and the record is of another history.
+    """Whether the recorded member lists show that this member was listed, and later was not.
 
-    That shows if the record is ahead of the cluster, or if the member's recorded replacement has vanished.
+    A cluster that is reinstalled with the same flags has its first IDs again, and the record is then of another
+    history. That shows if the record is ahead of the cluster, or if the member's recorded replacement has vanished.
     """
     member_id, urls = f"{status.member.ID:x}", set(status.member.peerURLs)
     history = [membership for membership in recorded if membership.cluster_id == f"{status.cluster_id:x}"]
