@@ -1,4 +1,4 @@
-"""Audit log of the member that serves the page, searched as by `balsadm audit`."""
+"""The page `/audit`: the audit log of the member that serves it, searched as by `balsadm audit`."""
 
 from __future__ import annotations
 

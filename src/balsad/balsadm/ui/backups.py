@@ -1,4 +1,4 @@
-"""Backups: the restorable ranges on a time axis, a calendar, and a table of the full backups."""
+"""The page `/backups`: the restorable ranges on a time axis, a calendar, and a table of the full backups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes under a prefix: the latest requests, earlier deletions, or the difference between two times."""
+"""The page `/changes`: under a prefix, the latest requests, earlier deletions, or the difference between two times."""
 
 from __future__ import annotations
 
@@ -149,16 +149,16 @@ async def _deletions(visit: Visit, prefix: bytes) -> Markup:
     """The deletions in the whole history, as `balsadm history PREFIX` finds them."""
     texts, pager = visit.texts, Pager.of(visit, DELETIONS_PER_PAGE)
     state = await present(visit.client, prefix)
-    found = SearchResult(await state.deletions(prefix, pager.end + 1))
+    result = SearchResult(await state.deletions(prefix, pager.end + 1))
     if visit.source is not None:
-        found = await visit.source.stored_deletions(prefix, found.items, state.revision, pager.end + 1)
-    deletions = pager.select(found.items)
+        result = await visit.source.stored_deletions(prefix, result.items, state.revision, pager.end + 1)
+    deletions = pager.select(result.items)
     rows = [_deletion_row(visit, prefix, deletion) for deletion in deletions]
     return join(
         sub(texts("ui.changes.deletions-how")),
-        warnings(texts, found.notes),
+        warnings(texts, result.notes),
         _table(visit, rows, [item.first for item in deletions]) if rows else notice(texts("ui.changes.no-deletions")),
-        pager.links(len(found.items), is_total=len(found.items) <= pager.end),
+        pager.links(len(result.items), is_total=len(result.items) <= pager.end),
     )
 
 

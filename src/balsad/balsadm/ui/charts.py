@@ -1,4 +1,7 @@
-"""Charts of the last hour, day or week: sizes, rates, latencies, changes of the leader."""
+"""The page `/charts`: sizes, rates, latencies and leader changes of the last hour, day or week, as SVG.
+
+A *ring* is the sampled `Point`s of one member, oldest first. A *run* is a part of it without a gap, and becomes a line.
+"""
 
 from __future__ import annotations
 

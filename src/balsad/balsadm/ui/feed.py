@@ -78,6 +78,7 @@ class Feed:
         self.prefix = prefix
         self.since = datetime.now(UTC)
         self.used = time.monotonic()
+        """When a page last displayed it."""
         self.count = 0
         """The number of requests since the feed was opened."""
         self._client = client
@@ -142,6 +143,8 @@ class Feed:
 
 
 class Feeds:
+    """The feeds of one visitor, by prefix. Idle ones, and the least recently used beyond FEEDS_MAX, are ended."""
+
     def __init__(self, client: Client) -> None:
         self._client = client
         self._feeds: dict[bytes, Feed] = {}

@@ -1,4 +1,4 @@
-"""All findings of `balsadm doctor`, each with its remedy."""
+"""The page `/findings`: all findings of `balsadm doctor`, each with its remedy, and the guard's recent actions."""
 
 from __future__ import annotations
 
@@ -19,12 +19,16 @@ async def page(visit: Visit) -> Page:
     if checked is None:
         return titled(title, notice(texts("ui.findings.loading")), refresh_s=LOADING_REFRESH_S)
     actions = checked.guard_actions(texts)
-    none = notice(texts("ui.findings.none-seen")) if checked.unread else notice(texts("ui.findings.none"), "good")
+    without_findings = (
+        notice(texts("ui.findings.none-seen")) if checked.unread else notice(texts("ui.findings.none"), "good")
+    )
     if checked.failure is not None:
-        none = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
+        without_findings = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
     return titled(
         title,
-        sub(texts("ui.findings.count", count=len(finding_items(texts, checked)))) if checked.findings else none,
+        sub(texts("ui.findings.count", count=len(finding_items(texts, checked))))
+        if checked.findings
+        else without_findings,
         findings(texts, checked),
         join(tag("h2", texts("guard.did")), tag("ul", [tag("li", line) for line in actions])) if actions else None,
         refresh_s=REFRESH_S,

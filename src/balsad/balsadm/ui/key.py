@@ -1,4 +1,8 @@
-"""One key: its value in a readable form, and its versions with their differences."""
+"""The page `/key`: one key's value in a readable form, and its versions with their differences. `/value` downloads it.
+
+URL parameters: `key`; `at`, an earlier state as for `--at` (called `when` here); `as`, the format; `versions`, how many
+are listed; `until`, the revision at which that list begins; `stored`, to search the continuous backup too.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +64,7 @@ async def page(visit: Visit) -> Page:
 
 
 async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None, refused: str = "") -> Page:
+    """Read the key and its versions, and render the page. If `opened` is None, `refused` says why."""
     texts = visit.texts
     form = tag(
         "form",
@@ -122,9 +127,8 @@ async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, 
     versions = await (await LiveState.at(visit.client, key)).history(key, limit)
     if kv is None or any(version.revision == kv.mod_revision for version in versions) or len(versions) >= limit:
         return versions
-    return [*(version for version in versions if version.revision > state.revision), *await state.history(key, limit)][
-        :limit
-    ]
+    later = [version for version in versions if version.revision > state.revision]
+    return [*later, *await state.history(key, limit)][:limit]
 
 
 def _page(

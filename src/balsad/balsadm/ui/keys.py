@@ -1,4 +1,8 @@
-"""Tree of keys, one level at a time, now or at another time; also search in their names."""
+"""The page `/keys`: the tree of keys, one level at a time, and a search in their names.
+
+URL parameters: `prefix`; `at`, an earlier state as for `--at` (called `when` here); `from`, the first entry shown;
+`find`, a word to search for; `since`, a time before which a cached list is too old. listing.py reads the keys.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +24,14 @@ from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import PermissionDeniedError, RequestError
 
 OLD_S: Final = 5
+"""From this age on, a cached list gets a link to read it again."""
 MANY_KEYS: Final = 200_000
 """Above this, reading a backup is suggested, which puts no load on the cluster."""
 REFRESH_S: Final = 5
 REFRESHED_KEYS_MAX: Final = 10_000
 """A longer list is read again only on request, to spare the cluster."""
 SIZES_FIRST: Final = 4
+"""How many values are read first, to estimate how many more fit into SIZED_BYTES_MAX."""
 SIZED_BYTES_MAX: Final = 2 << 20
 """etcd returns a size only with the value, so sizes are omitted once a list has cost this much."""
 
@@ -49,7 +55,7 @@ async def _browse(visit: Visit, prefix: bytes, opened: OpenedState | None) -> Pa
     wanted = visit.query.data("find")
     listing = await visit.visitor.listings.get(b"" if wanted else prefix, state, since)
     if prefix and not wanted and listing.covers(prefix) and not listing.count(prefix):
-        wanted = prefix
+        wanted = prefix  # No key begins with it, so search for it anywhere in the names.
         listing = await visit.visitor.listings.get(b"", state, since)
     body = await (_search(visit, listing, wanted, opened) if wanted else _level(visit, listing, prefix, opened))
     when = opened.when if opened else ""
@@ -71,6 +77,7 @@ async def _framed(
     refused: str = "",
     refresh_s: int = 0,
 ) -> Page:
+    """Put a body below the title and the form. `refused` is the error that is shown beside the time field."""
     texts = visit.texts
     form = tag(
         "form",
@@ -104,17 +111,19 @@ async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: OpenedSt
     is_complete = listing.covers(prefix)
     facts = {"count": grouped(listing.count(prefix)), "revision": grouped(listing.state.revision)}
     summary = texts(f"ui.keys.{'count' if is_complete else 'so-far'}", **facts)
+    without_rows = notice(texts("ui.keys.none")) if is_complete and not rows else None
     return join(
         crumbs(visit, prefix, when),
         sub(summary, " ", _refresh_link(visit, listing), " ", _search_link(visit, prefix, when)),
         _progress(visit, listing, prefix),
-        _table(visit, rows) if rows else notice(texts("ui.keys.none")) if is_complete else None,
+        _table(visit, rows) if rows else without_rows,
         _pages(visit, prefix, when, level.before, level.after),
         _rollback_link(visit, prefix, when) if when else None,
     )
 
 
 def _table(visit: Visit, rows: Sequence[Sequence[Child]]) -> Markup:
+    """The table of a level, without the columns that are empty in all rows."""
     names = ("key", "below", "size", "revision")
     used = [at for at in range(len(names)) if any(row[at] for row in rows)]
     columns = [names[at] for at in used]

@@ -32,11 +32,12 @@ HEADERS: Final = {
 
 
 def document(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], user: str = "") -> bytes:
+    """The whole HTML of a page: its body within the head, the tabs and the footer. `title` names the cluster."""
     time = clock(page.read_at or datetime.now(UTC))
-    named = [("/" if tab == "overview" else f"/{tab}", texts(f"ui.tab.{tab}")) for tab in tabs]
-    here = "/keys" if path in ("/key", "/rollback", "/edit") else path
-    links = [tag("a", text, href=to, aria_current="page" if to == here else None) for to, text in named]
-    leave = tag(
+    tab_links = [("/" if tab == "overview" else f"/{tab}", texts(f"ui.tab.{tab}")) for tab in tabs]
+    current_tab = "/keys" if path in ("/key", "/rollback", "/edit") else path
+    links = [tag("a", text, href=to, aria_current="page" if to == current_tab else None) for to, text in tab_links]
+    log_out_form = tag(
         "form", tag("span", user), tag("button", texts("ui.log-out")), method="post", action="/leave", class_="who"
     )
     head = tag(
@@ -59,7 +60,7 @@ def document(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str
             "header",
             tag("strong", title),
             tag("nav", links, aria_label=texts("ui.pages")) if links else None,
-            leave if user else None,
+            log_out_form if user else None,
         ),
         tag(
             *("main", page.body, tag("footer", texts("ui.as-of", time=time, zone=zone()))),
@@ -83,6 +84,7 @@ def key_head(visit: Visit, key: bytes, when: str = "") -> Markup:
 
 
 def sub(*children: Child) -> Markup:
+    """A paragraph of secondary text."""
     return tag("p", *children, class_="sub")
 
 
@@ -269,6 +271,7 @@ def choice(options: Iterable[tuple[str, str, bool]], label: str) -> Markup:
 
 
 def crumbs(visit: Visit, prefix: bytes, at: str) -> Markup:
+    """Breadcrumbs: a link for each directory of a prefix. `at` is the state that the links keep."""
     parts: list[Child] = [tag("a", visit.texts("ui.keys.all"), href=link("/keys", at=at))]
     start = 0
     while (end := prefix.find(b"/", start)) >= 0:
@@ -285,6 +288,7 @@ def warnings(texts: Texts, notes: Iterable[Note]) -> list[Markup]:
 
 
 def notice(text: Child, kind: str = "") -> Markup:
+    """A highlighted message. `kind` is its CSS class: "good", "warn", "bad", or empty for a neutral one."""
     if isinstance(text, str) and not isinstance(text, Markup):
         text = sentence(text)
     return tag("p", text, class_=f"notice {kind}".strip(), role="status")

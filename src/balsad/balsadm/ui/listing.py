@@ -82,12 +82,14 @@ class Listing:
         self.prefix = prefix
         self.state = state
         self.is_present = is_present
+        """Whether it shows the cluster's current keys, and so becomes outdated."""
         self.started_at = time.time()
         self.took_s = 0.0
         self.used = time.monotonic()
         self.keys: list[bytes] = []
         self.revisions = array("q")
         self.total = 0
+        """The number of keys that the complete list will have."""
         self.reading: asyncio.Future[None] | None = None
 
     @property
@@ -202,6 +204,8 @@ async def present(client: Client, about: bytes, revision: int = 0) -> LiveState:
 
 
 class Listings:
+    """One visitor's cache of lists."""
+
     def __init__(self, client: Client, rate: ReadRate) -> None:
         self._client = client
         self._rate = rate

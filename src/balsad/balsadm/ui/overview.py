@@ -27,6 +27,8 @@ from balsad.errors import PermissionDeniedError, RequestError
 CALL_S: Final = 3.0
 REFRESH_S: Final = 3
 FINDINGS_SHOWN: Final = 3
+_QUOTA_PERCENT_WARN: Final = 75
+_QUOTA_PERCENT_BAD: Final = 90
 _LACKS_MEMBERS: Final = ("members-missing", "rebuild-unfinished")
 KINDS: Final[Mapping[str, str]] = {
     ClusterState.HEALTHY: "good",
@@ -151,13 +153,19 @@ def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:
         ring = visit.samples.get(member.name)
         return member.status.dbSize, member.status.dbSizeQuota or (ring[-1].quota if ring else 0)
 
-    size, quota = max(
-        (space(member) for member in responding), key=lambda usage: (usage[0] / (usage[1] or 1 << 62), usage[0])
-    )
+    def fullness(usage: tuple[int, int]) -> tuple[float, int]:
+        size, quota = usage
+        return size / (quota or 1 << 62), size  # an unknown quota counts as huge
+
+    size, quota = max(map(space, responding), key=fullness)
     if not quota:
         return card(texts("ui.card.file"), humanize_bytes(size))
     share = 100 * size / quota
-    level = "bad" if share > 90 else "warn" if share > 75 else "good"
+    level = "good"
+    if share > _QUOTA_PERCENT_BAD:
+        level = "bad"
+    elif share > _QUOTA_PERCENT_WARN:
+        level = "warn"
     percent = f"{share:.0f}" if share >= 1 else "< 1"
     note = texts("ui.space-of", quota=humanize_bytes(quota), share=percent)
     return card(texts("ui.card.space"), humanize_bytes(size), note, _bar(share, level))

@@ -1,5 +1,8 @@
 """Restore keys to an earlier state: the plan for each key, confirmed by typing the cluster's name.
 
+URL parameters of `/rollback`: `key` or `prefix`; `to`, the earlier state; `until`, to undo only the changes up to that
+state; `only=deleted`, to undo only deletions; `plan`, the ID of a plan that was already made. A POST writes that plan.
+
 operations/old_keys.py plans, checks and writes. The same pages confirm a value that was typed (edit.py).
 """
 
@@ -35,6 +38,7 @@ from balsad.client import Client
 from balsad.errors import RequestError
 
 PRESENT_BYTES_MAX: Final = 4 << 20
+"""How much of the values that would be replaced is kept, to show the differences."""
 
 
 async def page(visit: Visit) -> Page:
@@ -89,7 +93,10 @@ class _PageRollback(Rollback):
             yield change
 
     async def _before_deletion(self) -> Difference | None:
-        """An object that was already terminating would only be deleted again."""
+        """For a Kubernetes object that was already terminating, the difference to its version before that; else None.
+
+        Restored as it was, it would only be deleted again.
+        """
         key = self.prefix
         kv = (await self.old.load([key])).get(key)
         if kv is None or not await asyncio.to_thread(is_being_deleted, kv.value):
@@ -212,7 +219,9 @@ def _confirmation_form(visit: Visit, preview: Preview, plan_id: str, name_error:
     puts, deletes, parts = 1, 0, 1
     if isinstance(plan, OldKeys):
         puts, deletes, parts = len(plan.missing) + len(plan.changed), len(plan.deleted), plan.transaction_count
-    action = "both" if puts and deletes else "delete" if deletes else "write"
+    action = "write"
+    if deletes:
+        action = "both" if puts else "delete"
     if puts + deletes == 1:
         action += "-one"
     action = texts(f"ui.do.{action}", puts=grouped(puts), deletes=grouped(deletes))

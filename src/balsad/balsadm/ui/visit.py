@@ -1,4 +1,8 @@
-"""Context of a page: visitor, request, language and data sources."""
+"""The types that every page of the web UI shares: it gets a `Visit`, and returns a `Page`.
+
+A `Visit` is one HTTP request with its visitor, language and data sources. The pages that a member serves itself have no
+`DataSource`, and so neither backups nor findings.
+"""
 
 from __future__ import annotations
 
@@ -160,6 +164,7 @@ class Visit:
     visitor: Visitor
     source: DataSource | None = None
     may_change: bool = False
+    """Whether the pages may write keys."""
     tabs: Sequence[str] = ()
     samples: Mapping[str, Sequence[Point]] = field(default_factory=dict)
     """The last hour of each member whose metrics are read, by its name."""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 REMOTE_RATE: Final = ReadRate(100_000)
 """8 MB at a time, and half a second to read them."""
+# A number with separators between its groups of three digits.
 _GROUPED: Final = re.compile(r"\d{1,3}(?:[\s,.'_]\d{3})+")
 _REVISION_DIGITS_MAX: Final = 18
 PLANS_MAX: Final = 8
