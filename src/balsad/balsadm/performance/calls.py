@@ -31,7 +31,7 @@ class MethodCalls:
 
 
 def count_calls(before: Metrics, after: Metrics, own: Mapping[str, int]) -> dict[str, MethodCalls]:
-    """`own` are the sampler's calls between the two readings, by method."""
+    """The calls between two readings, by method. `own` are the sampler's calls, which are subtracted."""
 
     def increase(name: str, label: str = "grpc_method", **wanted: str) -> dict[str, float]:
         old = before.sums_by_label(name, label, **wanted)

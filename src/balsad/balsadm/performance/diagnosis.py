@@ -2,6 +2,10 @@
 
 One cause shows in many numbers: a heavy writer slows every disk, and a slow disk delays every read. So a member is
 compared with the others, medians are preferred to tails, and what another cause explains is not reported.
+
+A `Load` counts the reads, writes and bytes of one prefix or client. A member that `has_counters` reports them itself;
+for others, they are estimated from metrics and from the slow-request log (`logged_...`). `read_s`, `status_s` and
+`quorum_waits` time the sampler's own requests. samples.py defines the fields of a sample.
 """
 
 from __future__ import annotations
@@ -41,6 +45,7 @@ _ORDINARY_BYTES: Final = 16_000
 _BULK_READ_BYTES_PER_S: Final = 5e6
 _BULK_WRITE_BYTES_PER_S: Final = 5e5
 _COSTLY_READ_S: Final = 0.1
+_SLOW_REQUESTS_PER_S: Final = 0.4
 _LOGGED_READ_S_MAX: Final = 15.0
 _FLOOD_WRITES_PER_S: Final = 500
 _FLOOD_PENDING: Final = 100
@@ -58,14 +63,15 @@ _IOSTAT: Final = "iostat -x 5 3"
 
 
 def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MAX) -> list[Finding]:
+    """The findings that explain slowness: stalls, shortages, disks, clients, the network; `info` ones last."""
     stalls = list(_stalled_disks(sample))
     clients = [*_heavy_readers(sample), *_heavy_writers(sample)]
     disks = list(_slow_disks(sample, is_loaded=bool(clients)))
     findings = [*stalls, *disks, *clients]
-    if all(finding.severity == "info" for finding in findings):
+    if all(finding.severity == "info" for finding in findings):  # otherwise they explain slow round trips
         findings += list(_slow_network(sample, round_trip_s_max)) or _lossy_network(sample)
     findings += _leaked_watches(sample)
-    findings[len(stalls) : len(stalls)] = find_shortages(sample)
+    findings[len(stalls) : len(stalls)] = find_shortages(sample)  # inserted after the stalls
     return sorted(findings, key=lambda finding: finding.severity == "info")
 
 
@@ -126,8 +132,13 @@ def awaits_sockets(sample: ClusterSample) -> bool:
 
 
 def needs_log(sample: ClusterSample, member: MemberSample) -> bool:
-    """If the sampler's own read was slow, the log only has the requests that waited like it."""
-    has_costly_requests = member.rate(member.slow_requests) >= 0.4 and (member.read_s or 0) < _COSTLY_READ_S
+    """Whether a member's slow-request log should be read, to name the prefix or client behind its load.
+
+    If the sampler's own read was slow, the log only has the requests that waited like it.
+    """
+    has_costly_requests = (
+        member.rate(member.slow_requests) >= _SLOW_REQUESTS_PER_S and (member.read_s or 0) < _COSTLY_READ_S
+    )
     is_read_heavily = member.rate(_estimated_bulk_reads(sample, member)) > _BULK_READ_BYTES_PER_S
     return not member.has_counters and (is_read_heavily or has_costly_requests)
 
@@ -158,7 +169,10 @@ def _slow_disks(sample: ClusterSample, *, is_loaded: bool) -> Iterator[Finding]:
 
 
 def _slow_disk(member: MemberSample, others: list[MemberSample], *, is_loaded: bool) -> Finding | None:
-    """`is_loaded`: a heavy client explains moderately slow syncs on all members, and slow commits."""
+    """The finding for one member's disk, by the first limit that it exceeds; None if it is fast enough.
+
+    `is_loaded`: a heavy client explains moderately slow syncs on all members, and slow commits.
+    """
 
     def finding(state: str, seconds: float, severity: str = "warning", **more: object) -> Finding:
         facts = {"ms": round(1000 * seconds), "state": state, **more}
@@ -259,9 +273,10 @@ def _awaited_links(member: MemberSample, members: Mapping[str, MemberSample], wa
 
 
 def _suspicion(member: MemberSample, links: Mapping[str, float], notable_s: float) -> tuple[int, bool, float]:
-    """Each link is reported at its own time, so at first only one is slow. The reads then show which end is at fault.
+    """The sort key by which the member at fault for slow links is chosen: the highest wins.
 
-    A leader's reads wait only if most of its links are slow; a follower's wait for its link to the leader.
+    Each link is reported at its own time, so at first only one is slow. The reads then show which end is at fault: a
+    leader's wait only if most of its links are slow, and a follower's wait for its link to the leader.
     """
     is_waiting_leader = member.is_leader and _wait_s(member) > max(links.values()) / 2
     return sum(seconds > notable_s for seconds in links.values()), is_waiting_leader, _wait_s(member)
@@ -284,7 +299,10 @@ def _bulk_writes(load: Load) -> float:
 
 
 def _estimated_bulk_reads(sample: ClusterSample, member: MemberSample) -> float:
-    """etcd has one counter for all that it sends. A watch event may have two values, and a write's response one."""
+    """The bytes of large reads at a member without counters: all that it sent, less events and responses to writes.
+
+    A watch event may have two values, and a write's response one.
+    """
     if not member.reads or member.has_counters:
         return 0.0
     sizes = [load.write_bytes / load.writes for load in sample.prefixes.values() if load.writes]
@@ -402,7 +420,7 @@ def _throughput(bytes_per_s: float) -> dict[str, object]:
 
 
 def _heavy(id: str, sample: ClusterSample, names: dict[str, str], **facts: object) -> Finding:
-    """A load that delays no request is no reason for an alert."""
+    """The finding for a heavy client. It is only `info` if the load delays no request."""
     is_harmful = _is_backlogged(sample) or any(member.slow_requests for member in sample.members)
     severity = "warning" if is_harmful else "info"
     return Finding(id=id, about=names["prefix"], severity=severity, remedy=balsadm("top"), facts={**names, **facts})

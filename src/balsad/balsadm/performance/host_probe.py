@@ -33,6 +33,7 @@ from balsad.balsadm.texts import Texts
 T = TypeVar("T")
 R = TypeVar("R", ProcessReport, UsageReport)
 HUNG_S: Final = 2
+"""How long a thread must wait in a sync to count as hung."""
 RETRY_S: Final = 300.0
 """After a host could not be read."""
 
@@ -108,6 +109,7 @@ class HostProbe:
         return replace(host, data_dir=host.data_dir or server.data_dir, wal_dir=host.wal_dir or server.wal_dir), server
 
     def _ask(self, question: Callable[[MemberHost, EtcdServer], R]) -> R:
+        """Query the member's process, and locate it once more if it has restarted."""
         for _ in range(2):
             process = self.locate()
             with without_prompts():
@@ -121,7 +123,7 @@ class HostProbe:
 def probe_of(
     member: KnownMember, connection: Connection, *, uses_ssh: bool, known: Installation | None = None
 ) -> HostProbe | None:
-    """None if it would need ssh, and that is not to be used."""
+    """A probe of a member's host; None if that needs ssh and `uses_ssh` is false."""
     settings = connection.host_settings(member.name)
     if uses_ssh or not configured_host(member.name, member.peer_urls, settings).ssh:
         return HostProbe(member, settings, known)
@@ -135,7 +137,7 @@ def why_no_metrics(texts: Texts, reason: str, at_host: Problem | None) -> str:
 
 
 def in_thread(function: Callable[[], T]) -> Future[T]:
-    """Unlike an executor's thread, this one does not delay the program's exit."""
+    """Run a function in a daemon thread which, unlike an executor's, does not delay the program's exit."""
     future: Future[T] = Future()
 
     def run() -> None:

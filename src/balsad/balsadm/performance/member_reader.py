@@ -73,13 +73,18 @@ class MemberReader:
         self.clients: loads.Loads = {}
         self.is_balsad = False
         self.is_blocked = False
+        """Whether the request for its metrics, or the timed read, has timed out."""
         self.has_been_slow = False
+        """Whether it has counted several slow applies since it started."""
         self.serves_reads = False
         self.counters_error = ""
+        """Why balsad's load counters, from which `prefixes` and `clients` come, could not be read."""
         self.host_error = None if host else Problem("top-host-skipped")
         self._metrics_url, self._tls, self._host = metrics_url, tls, host
         self.monitor = UsageMonitor(host) if host else None
-        self._serves_only_grpc = self._scrapes_at_host = False
+        self._serves_only_grpc = False
+        """Whether it responds to requests, although its metrics URL does not work from this machine."""
+        self._scrapes_at_host = False
         self._metrics_error: Problem | None = self.host_error
         self._metrics_retry_at = self._started_at = 0.0
         self._reading: Reading | None = None
@@ -157,7 +162,7 @@ class MemberReader:
             yield Gap("metrics", self.member.name, why_no_metrics(texts, self.sample.error, self._metrics_error))
 
     async def _read_metrics(self) -> Metrics:
-        """Through its host, if its client URL serves only gRPC. Raises like `fetch_metrics`."""
+        """Fetch the metrics; through its host if its client URL serves only gRPC. Raises like `fetch_metrics`."""
         if self._scrapes_at_host and (metrics := await self._scrape_at_host()) is not None:
             return metrics
         self._serves_only_grpc = False
@@ -210,7 +215,11 @@ class MemberReader:
         self._counters = _table(report["prefixes"]), _table(report["clients"])
 
     async def _with_timed_read(self, reading: Reading) -> Reading:
-        """A status request involves no other member, so its duration is that of the way to this one."""
+        """Time pairs of a linearizable read and a status request, and add their durations to the reading.
+
+        A status request involves no other member, so its duration is that of the way to this one. The rest of the
+        read's duration was spent waiting for the quorum.
+        """
         await reach(self.client, _REQUEST_S)
         probes_s: list[tuple[float, float]] = []
         deadline = time.monotonic() + _PROBING_S_MAX
@@ -279,7 +288,10 @@ class MemberReader:
         return HostReport()
 
     async def _result(self, future: Future[T], timeout_s: float) -> T:
-        """Raises TimeoutError. The client's loop keeps running, but another thread cannot wake it."""
+        """Wait for the result of a thread. Raises TimeoutError.
+
+        It polls, because the client's loop must keep running, and another thread cannot wake it.
+        """
         deadline = time.monotonic() + timeout_s
         while not future.done() and time.monotonic() < deadline:
             await sleep(self.client.loop, _POLL_S)
@@ -297,7 +309,7 @@ def _name_of(address: Any) -> str:
 
 
 def _sockets_of(client: Client) -> Iterator[str]:
-    """A channel returns its connections in turn."""
+    """The local addresses of a client's connections. Its channel returns them in turn."""
     for _ in client.endpoints:
         transport = getattr(client.channel.ready_wire(), "transport", None)
         if transport is not None:

@@ -196,7 +196,9 @@ class _Change:
         return {peer: sums.get(peer, 0.0) / count for peer, count in counts.items() if count > 0}
 
     def is_stalled(self) -> bool:
-        """A sync is not in the metrics until it returns. Meanwhile raft's loop stands still.
+        """Whether the member seems to wait for one WAL sync.
+
+        A sync is not in the metrics until it returns. Meanwhile raft's loop stands still.
 
         So the member keeps its leader and receives messages, unlike one that is partitioned; and it does not respond to
         them, unlike one that is busy applying. A sole member can only be recognized by its waiting proposals.

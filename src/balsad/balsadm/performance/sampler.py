@@ -56,6 +56,8 @@ def reachable_members(statuses: Sequence[MemberStatus]) -> list[KnownMember]:
 
 
 class Sampler:
+    """Call `start`, then `next` or `observe` for each sample, and finally `close`."""
+
     def __init__(
         self,
         client: Client,
@@ -68,7 +70,7 @@ class Sampler:
         probes: int = 1,
         installations: Mapping[str, Installation] | None = None,
     ) -> None:
-        """Without `names_load`, no watch, log or usage is read.
+        """`names_load`: find out who causes the load. Without it, no watch, log or host usage is read.
 
         `lists_clients`: read the hosts' socket tables also without a finding, and as often as their budget allows.
         `probes` is the number of timed reads in each reading of a member. `installations` are those already inspected.
@@ -133,12 +135,16 @@ class Sampler:
         return self._lists_clients or diagnosis.needs_sockets(sample)
 
     def _begin_host_readings(self) -> None:
-        pause_s = 0.0 if self._lists_clients else _BUSY_HOST_PAUSE_S if self._wants_clients else _HOST_PAUSE_S
+        if self._lists_clients:
+            pause_s = 0.0
+        else:
+            pause_s = _BUSY_HOST_PAUSE_S if self._wants_clients else _HOST_PAUSE_S
         for reader in self._readers:
             if self._names_load and reader.monitor is not None and not reader.sample.error:
                 reader.monitor.begin(pause_s, wants_clients=self._wants_clients)
 
     def _silent_hosts(self) -> list[MemberReader]:
+        """The readers whose host has not yet returned the reading that was begun."""
         return [reader for reader in self._readers if reader.monitor is not None and reader.monitor.is_reading]
 
     async def _await_hosts(self, timeout_s: float) -> None:

@@ -68,6 +68,12 @@ class Latency:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberSample:
+    """One member during an interval.
+
+    The fields from `sync` to `slow_statuses` count what happened in `seconds`: `rate` gives them per second. Gauges,
+    such as `memory` and `size`, are those of the latest reading, unless their description says otherwise.
+    """
+
     name: str
     host: str = ""
     error: str = ""
@@ -76,6 +82,7 @@ class MemberSample:
     """The time that its sums cover; 0 if it has no data."""
 
     sync: Latency = Latency()
+    """Of the WAL."""
     wal_write: Latency = Latency()
     commit: Latency = Latency()
     apply: Latency = Latency()
@@ -128,6 +135,7 @@ class MemberSample:
     size: int = 0
     in_use: int = 0
     quota: int = 0
+    """Like `size` and `in_use`, in bytes of its database."""
     keys: int = 0
     leases: int = 0
     """A lower bound: the metrics do not count those that it loaded at its start."""

@@ -19,13 +19,15 @@ from balsad.base.go.sizes import humanize_bytes
 
 SHORTAGES: Final = ("cpu-short", "memory-short", "volume-short", "frequent-logins", "many-connections")
 
+# The shares of a limit from which a resource is short.
 _CPU_SHARE: Final = 0.85
 _THROTTLED_SHARE: Final = 0.25
 _MEMORY_SHARE: Final = 0.85
 _HOST_MEMORY_SHARE: Final = 0.95
 _VOLUME_SHARE: Final = 0.9
+
 _AMPLE_BYTES: Final = 20_000_000_000
-"""Twice the largest database that etcd recommends, with its WAL."""
+"""Free space that suffices on any volume: twice the largest database that etcd recommends, with its WAL."""
 _WAL_SEGMENT_BYTES: Final = 64_000_000
 _FILLING_SHARE: Final = 0.5
 _FORECAST_S_MAX: Final = 6 * 3600
@@ -39,8 +41,9 @@ _CONNECTIONS_MIN: Final = 1000
 _NEW_WATCHES_PER_S: Final = 20
 _EXCESS_BYTES_WITH_CHURN: Final = 100_000_000
 _EXCESS_BYTES: Final = 1_000_000_000
+"""Memory that the database and the Raft log do not explain. With churn (many new watches), less is reported."""
 _DATABASE_FACTOR: Final = 4
-"""The mapped file, the index, and the garbage collector's headroom."""
+"""Memory for each byte of the database: the mapped file, the index, and the garbage collector's headroom."""
 _TOP: Final = balsadm("top")
 
 Sentence = Mapping[str, object]
@@ -64,20 +67,20 @@ def find_shortages(sample: ClusterSample) -> list[Finding]:
 
 
 def cpu_limit(member: MemberSample, usage: HostUsage) -> tuple[float, str]:
-    """The cores that it can use, and what limits them."""
+    """The cores that it can use, and what limits them; (0.0, "") if no limit is known. balsad counts as one thread."""
     limits = [(usage.quota_cores, "quota"), (float(usage.cores), "cores"), (float(member.is_balsad), "thread")]
     return min((limit for limit in limits if limit[0]), key=lambda limit: limit[0], default=(0.0, ""))
 
 
 def may_be_throttled(member: MemberSample) -> bool:
-    """With a smaller part of the quota, other processes of the cgroup use it up."""
+    """Whether it uses enough of its CPU quota to cause the throttling. Otherwise other processes of the cgroup do."""
     quota = member.usage.quota_cores if member.usage else 0.0
     return member.rate(member.cpu_s) >= _THROTTLED_SHARE * quota > 0
 
 
 def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
     used, logins = member.rate(member.cpu_s), member.rate(member.logins)
-    has_logins = logins >= 1 and logins * _LOGIN_S >= used / 3
+    has_logins = logins >= 1 and logins * _LOGIN_S >= used / 3  # they may explain a third of its CPU time
     facts: dict[str, object] = {
         "used": round(used, 2),
         "details": [*describe_client(sample, member, lambda traffic: traffic.activity), describe_calls(member)],
@@ -111,11 +114,11 @@ def describe_calls(member: MemberSample) -> Sentence:
 
 def memory_share(usage: HostUsage) -> tuple[int, int, str]:
     """The used bytes and the limit that they are nearest to, which is that of the `cgroup` or of the `host`."""
-    of_host = usage.host_memory - usage.host_available, usage.host_memory, "host"
-    is_host_shorter = of_host[0] >= _HOST_MEMORY_SHARE * usage.host_memory > 0
+    host_used = usage.host_memory - usage.host_available
+    is_host_shorter = host_used >= _HOST_MEMORY_SHARE * usage.host_memory > 0
     if usage.memory_limit and (usage.memory_used >= _MEMORY_SHARE * usage.memory_limit or not is_host_shorter):
         return usage.memory_used, usage.memory_limit, "cgroup"
-    return of_host
+    return host_used, usage.host_memory, "host"
 
 
 def _memory(sample: ClusterSample, member: MemberSample) -> Finding | None:
@@ -162,7 +165,7 @@ def describe_client(
     """The client that has most of a measure, or why it is unknown. Writes load a member from any other one."""
     table = total_traffic(other.addresses or {} for other in sample.members)
     if member.addresses and 5 * max(map(measure, member.addresses.values())) >= max(map(measure, table.values())):
-        table = dict(member.addresses)
+        table = dict(member.addresses)  # its own heaviest client has at least a fifth of the cluster's heaviest
     if address := next(iter(ranked_addresses(table, measure)), ""):
         traffic = table[address]
         yield {

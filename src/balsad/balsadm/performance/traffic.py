@@ -54,7 +54,7 @@ Addresses = Mapping[str, Traffic]
 
 def traffic_between(before: SocketTable, after: SocketTable, seconds: float, own: Collection[str]) -> Addresses:
     """`own` are the sampler's sockets. Connections that came and went in between are estimated from `after.closed`."""
-    sums: dict[str, list[float]] = defaultdict(lambda: [0.0] * 7)
+    sums: dict[str, list[float]] = defaultdict(lambda: [0.0] * 7)  # by address: the fields of `Traffic`, in order
 
     def add(name: str, *values: float) -> None:
         if name not in own:
@@ -74,6 +74,7 @@ def traffic_between(before: SocketTable, after: SocketTable, seconds: float, own
 
 
 def _rates(before: Socket, after: Socket, seconds: float) -> Iterable[float]:
+    """The last four fields of `Traffic` for one socket: new connections, packets, sent and received bytes."""
     changes = (
         before is _UNUSED,
         after.packets - before.packets,

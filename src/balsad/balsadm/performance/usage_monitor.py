@@ -36,8 +36,11 @@ class UsageMonitor:
         self._host = host
         self._call: Future[tuple[UsageReport, float]] | None = None
         self._last: tuple[UsageReport, float] | None = None
+        """The latest report and its monotonic time."""
         self._has_rates = False
-        self._affordable_at = self._retry_at = float("-inf")
+        self._affordable_at = float("-inf")
+        """When the budget allows the next reading. Each reading defers it by its CPU time divided by CORES_MAX."""
+        self._retry_at = float("-inf")
         self._used: dict[str, deque[tuple[float, int]]] = defaultdict(lambda: deque(maxlen=_VOLUME_READINGS))
 
     @property
@@ -88,7 +91,7 @@ class UsageMonitor:
         self.usage, self._last = usage, (report, at)
 
     def _with_growth(self, volume: Volume, at: float) -> Volume:
-        """The slower half of the recent readings counts, so that one new file is no trend."""
+        """Add how fast it fills. The slower half of the recent readings counts, so that one new file is no trend."""
         readings = self._used[volume.path]
         readings.append((at, volume.used))
         if len(readings) < 3:
