@@ -6,6 +6,7 @@ import ipaddress
 
 
 def is_loopback(address: str) -> bool:
+    """Whether it is `localhost`, a loopback address, or `0.0.0.0` or `::`. No name is resolved."""
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:

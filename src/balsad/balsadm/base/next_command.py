@@ -16,6 +16,7 @@ from balsad.balsadm.base.shell import Quoted, command_line
 from balsad.balsadm.commands import declared
 
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
+"""The command groups to which the selection of a cluster is not added."""
 _TAKE_BACKUP: Final = "backup run"
 _LIST_BACKUPS: Final = ("backup list", "backup show")
 READ_BACKUPS: Final = ("recover", "restore", "backup verify", *_LIST_BACKUPS)
