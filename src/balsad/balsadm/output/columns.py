@@ -12,6 +12,7 @@ _GAP = "   "
 _CELLS_MIN = 40
 _CELLS_MAX = 120
 _WORD = re.compile(r" *(?:（?[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*(?: %[!-~]*)?)[，。；：、）]*")
+"""What a line break must not split: a word or one Chinese character, with its punctuation."""
 
 
 def width(text: str) -> int:

@@ -10,7 +10,10 @@ from balsad.balsadm.texts import Note, Texts
 
 
 def way_out(texts: Texts, situation: Mapping[str, object], command: Advice, *others: Advice) -> list[NextStep]:
-    """The commands of a situation, given by its fields, each below its condition."""
+    """The next steps that lead out of a situation, which is the state of the cluster that a survey has diagnosed.
+
+    `situation` has the fields of its text. That text is the condition of `command`; `others` are the fallbacks.
+    """
     first = NextStep(Note(texts.variant("situation", situation), situation), command)
     otherwise = Note(texts.otherwise_id({"situation": situation}), {})
     steps = [first, *(NextStep(otherwise, other) for other in others if other)]

@@ -38,7 +38,11 @@ def finding_from_json(fields: Mapping[str, Any], others: Iterable[Mapping[str, A
 
 
 def fault_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[str]:
-    """Yield one text for each cause, without advice. Members that are in different states may share a cause."""
+    """Yield one text for each cause, without advice. Members that are in different states may share a cause.
+
+    The *state* is what the finding itself says, and the *cause* what its evidence says. Both are written about all
+    members of a group, with the facts of the finding at index `example`.
+    """
 
     def state(group: Sequence[Finding], example: int = 0) -> str:
         facts = {name: value for name, value in group[example].facts.items() if name not in ("situation", "evidence")}
@@ -102,6 +106,7 @@ def _host(finding: Finding) -> str:
 
 
 def _anonymous(sentence: str, finding: Finding) -> str:
+    """The sentence without the finding's member and host, so that it can be compared with those about others."""
     for name in filter(None, (_host(finding), finding.about)):
         sentence = re.sub(rf"\b{re.escape(name)}\b", "", sentence, flags=re.ASCII)
     return sentence

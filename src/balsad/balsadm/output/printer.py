@@ -59,7 +59,9 @@ class _Page:
     later_steps: list[NextStep | Finding] = field(default_factory=list)
     """What a finished repair has left to do. It follows the way out of a fault that remains."""
     outline: object = None
+    """What the latest plan does, apart from its member: see `outline_plan`."""
     repeats_steps: bool = False
+    """Whether the plan before it had the same outline."""
     part: str = ""
     """The part of a report to which the last line belongs; empty before the first line."""
     printed: list[Item] = field(default_factory=list)
@@ -84,6 +86,7 @@ class Output:
         self.retry_command: NextCommand | None = None
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
         self._findings_go_to = ""
+        """`cost` or `result` within `findings_as`; otherwise empty, and findings are printed at once."""
         self.backup_flags: Sequence[str] = ()
         """Those that were given to a command that reads backups. The next commands need them too."""
         self.next_commands: list[str] = []
@@ -451,6 +454,7 @@ class Output:
         self.code, self.next_commands, self._next_details = step.code, step.next_commands, step._next_details
 
     def fail(self, problem: Problem) -> None:
+        """Record and print the problem that ends the command. An operation also prints its next steps."""
         self.show_failure(())
         self.record_failure(problem)
         declared = commands_by_field(problem.id, problem.facts | problem.commands)

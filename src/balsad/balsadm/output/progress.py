@@ -36,6 +36,7 @@ _display: Final[ContextVar[tuple[int, _Display] | None]] = ContextVar("display",
 
 @contextmanager
 def showing_stages(display: _Display) -> Iterator[None]:
+    """During the block, each `stage` of this thread gets a meter from `display(text_id, total_bytes)`."""
     token = _display.set((threading.get_ident(), display))
     try:
         yield
@@ -45,9 +46,10 @@ def showing_stages(display: _Display) -> Iterator[None]:
 
 @contextmanager
 def stage(text_id: str, total_bytes: int) -> Iterator[Advance]:
+    """Yield the function to which the block reports its progress. Outside `showing_stages`, it does nothing."""
     thread, display = _display.get() or (0, None)
     if display is None or thread != threading.get_ident():
-        yield int
+        yield int  # takes a count and has no effect
         return
     with display(text_id, total_bytes) as meter:
         yield meter.advance

@@ -22,16 +22,20 @@ class Reporter(Protocol):
 
     text: Texts
     result: dict[str, object]
+    """The `result` of the JSON output."""
     retry_command: NextCommand | None
+    """The command that repeats the running operation; None outside of operations."""
 
     @property
     def shows_details(self) -> bool: ...
 
-    def advice(self, command: Advice) -> str: ...
+    def advice(self, command: Advice) -> str:
+        """A suggested command as it must be typed for the selected cluster."""
 
-    def retry_with(self, *arguments: str) -> NextCommand: ...
+    def retry_with(self, *arguments: str) -> NextCommand:
+        """`retry_command` with more arguments."""
 
-    # ---- the report
+    # ---- the report: its parts are printed in this order
 
     def add_situation(self, *items: Item) -> None: ...
 
@@ -41,25 +45,35 @@ class Reporter(Protocol):
 
     def add_result(self, *items: Item) -> None: ...
 
-    def add_note(self, text_id: str, /, **facts: object) -> None: ...
+    # ---- notes and findings
 
-    def note_once(self, text_id: str, /, **facts: object) -> None: ...
+    def add_note(self, text_id: str, /, **facts: object) -> None:
+        """A message for standard error, which the JSON object lacks."""
 
-    def note_detail(self, text_id: str, /, **facts: object) -> None: ...
+    def note_once(self, text_id: str, /, **facts: object) -> None:
+        """`add_note`, unless this command has already said the same."""
+
+    def note_detail(self, text_id: str, /, **facts: object) -> None:
+        """`add_note`, only with --verbose or `-w json`."""
 
     def find(
         self, finding: str, /, *, severity: str = ..., about: str = ..., remedy: Advice = ..., **facts: object
-    ) -> None: ...
+    ) -> None:
+        """`report` a new finding with this ID."""
 
-    def report(self, *findings: Finding) -> None: ...
+    def report(self, *findings: Finding) -> None:
+        """Show findings and add them to the JSON object. One of severity `error` makes the command fail."""
 
-    def record(self, *findings: Finding) -> None: ...
+    def record(self, *findings: Finding) -> None:
+        """`report` without showing them."""
 
-    def muted(self) -> AbstractContextManager[None]: ...
+    def muted(self) -> AbstractContextManager[None]:
+        """The block prints nothing, and its findings are dropped unless it fails."""
 
     # ---- progress
 
-    def status(self, text_id: str, /, **facts: object) -> None: ...
+    def status(self, text_id: str, /, **facts: object) -> None:
+        """Say what the command is doing now. On a terminal, the next output replaces it."""
 
     def progress(
         self, text_id: str, total_bytes: int = 0, /, **facts: object
@@ -69,6 +83,8 @@ class Reporter(Protocol):
 
 
 class StepReporter(Protocol):
+    """The progress of an operation's steps. `StepProgress` in steps.py implements and describes it."""
+
     def begin(self, number: int, step: str) -> None: ...
 
     def end(self, *, is_listed: bool = True) -> None: ...

@@ -14,12 +14,15 @@ if TYPE_CHECKING:
 
 
 class StepProgress:
+    """The runner calls `begin` and `end` for each of `count` steps, within `naming_failure`."""
+
     def __init__(self, output: Output, count: int) -> None:
         self._output, self._count = output, count
         self._has_shown_plan = output.format != "json"
         self._number, self._step, self._began = 0, "", 0.0
 
     def begin(self, number: int, step: str) -> None:
+        """`step` is its description. A further call with the same number keeps the step's start time."""
         if number != self._number:
             self._began = time.monotonic()
         self._number, self._step = number, step
@@ -29,6 +32,7 @@ class StepProgress:
             self._output.status("recover.running", number=number, count=self._count, step=step)
 
     def end(self, *, is_listed: bool = True) -> None:
+        """`is_listed` is false for a step that gets no line with its duration."""
         if self._has_shown_plan and is_listed:
             self._output.say_detail(
                 "recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}"
@@ -38,6 +42,7 @@ class StepProgress:
 
     @contextmanager
     def naming_failure(self) -> Iterator[None]:
+        """If the block is left between `begin` and `end`, print at which step the operation has stopped."""
         self._output.console.flush()
         try:
             yield
