@@ -10,7 +10,7 @@
     [clusters.prod.backup]
     target = "s3://backups/etcd/prod"
 
-`config_keys` lists every key. Any other is rejected: a misspelt `recipients` would write unencrypted backups.
+keys.py lists every key. Any other is rejected: a misspelt `recipients` would write unencrypted backups.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ def _decode(content: bytes, path: str) -> str:
 
 
 def _validate(value: Any, expected: Any, path: str, keys: tuple[str, ...]) -> Any:
-    """Compare a value with its entry in `config_keys`, and return it with `~` expanded. Raises Problem."""
+    """Compare a value with its entry in keys.py, and return it with `~` expanded. Raises Problem."""
     kind = expected.kind if isinstance(expected, Key) else Kind.TABLE
     if not _is_of_kind(value, kind):
         raise Problem("file-kind", code=USAGE, path=path, place=".".join(keys), wanted=kind.value)
