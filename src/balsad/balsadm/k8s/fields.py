@@ -27,6 +27,7 @@ class Field:
     name: str
     shape: str
     left: str
+    """When JSON leaves it out."""
 
 
 class Table:
@@ -39,6 +40,7 @@ class Table:
         self._known: dict[int, tuple[Field, ...]] = {}
 
     def message(self, at: int) -> tuple[Field, ...]:
+        """The fields of the message with this number, as `kinds` and the shapes `m12` give it."""
         fields = self._known.get(at)
         if fields is None:
             fields = self._known[at] = tuple(Field(*field) for field in self._types[at])

@@ -1,16 +1,16 @@
 """Removal of finalizers or owner references from a value. All other bytes stay unchanged.
 
-Where they lie, by numbers of fields from the envelope on:
+Their paths in a protobuf value, as field numbers from the envelope (see stored.py) inwards:
 
     object, ObjectMeta, finalizers          2, 1, 14     of every kind
-    object, NamespaceSpec, finalizers       2, 2, 1      of a namespace, which is not gone before they are
+    object, NamespaceSpec, finalizers       2, 2, 1      of a namespace, which exists until they are removed
     object, ObjectMeta, ownerReferences     2, 1, 13
 """
 
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from balsad.balsadm.k8s.compressed import UnreadableValueError, compress, decompress
 from balsad.balsadm.k8s.stored import PROTOBUF, How, Stored, fields, read_json, read_plain
@@ -19,6 +19,16 @@ from balsad.base.wire import WireError, read_uvarint, skip_field, uvarint
 _OF_ALL: Final = (2, 1, 14)
 _OF_NAMESPACES: Final = (2, 2, 1)
 _OWNERS: Final = (2, 1, 13)
+_LENGTH_DELIMITED: Final = 2
+
+
+class _Member(NamedTuple):
+    """A member of a JSON object, with its offsets in the text."""
+
+    name: str
+    start: int
+    value_start: int
+    end: int
 
 
 def finalizers_of(value: bytes, *, and_spec: bool = True) -> list[str]:
@@ -97,7 +107,7 @@ def _cut(data: bytes, path: tuple[int, ...]) -> bytes:
     while at < len(data):
         tag, start = read_uvarint(data, at)
         end = skip_field(data, start, tag)
-        if tag != path[0] << 3 | 2:
+        if tag != path[0] << 3 | _LENGTH_DELIMITED:
             parts.append(data[at:end])
         elif len(path) > 1:
             inner = _cut(data[read_uvarint(data, start)[1] : end], path[1:])
@@ -120,31 +130,32 @@ def _cut_json(value: bytes, is_namespace: bool) -> bytes:
 
 def _without_member(text: str, path: tuple[str, str]) -> str:
     """JSON text without one member of a member; all other text is unchanged."""
-    outer = next((member for member in _members(text, 0) if member[0] == path[0]), None)
-    if outer is None or text[outer[2]] != "{":
+    outer = next((member for member in _members(text, 0) if member.name == path[0]), None)
+    if outer is None or text[outer.value_start] != "{":
         return text
-    members = _members(text, outer[2])
+    members = _members(text, outer.value_start)
     for at, (name, start, _, end) in enumerate(members):
         if name != path[1]:
             continue
+        # One comma goes with it: the one after it, or else the one before it.
         if at + 1 < len(members):
-            end = members[at + 1][1]
+            end = members[at + 1].start
         elif at:
-            start = members[at - 1][3]
+            start = members[at - 1].end
         return text[:start] + text[end:]
     return text
 
 
-def _members(text: str, at: int) -> list[tuple[str, int, int, int]]:
-    """The name, start, value start and end of each member of the object at offset `at`. The JSON must be valid."""
+def _members(text: str, at: int) -> list[_Member]:
+    """The members of the object at offset `at`. The JSON must be valid."""
     decoder = json.JSONDecoder()
-    members: list[tuple[str, int, int, int]] = []
+    members: list[_Member] = []
     at = _skip_whitespace(text, text.index("{", at) + 1)
     while text[at] != "}":
         name, colon = decoder.raw_decode(text, at)
         value = _skip_whitespace(text, text.index(":", colon) + 1)
         end = decoder.raw_decode(text, value)[1]
-        members.append((name, at, value, end))
+        members.append(_Member(name, at, value, end))
         at = _skip_whitespace(text, end)
         if text[at] == ",":
             at = _skip_whitespace(text, at + 1)

@@ -1,6 +1,6 @@
 """Envelope of a stored value: its encoding and kind.
 
-"k8s\\0"  Unknown { 1: TypeMeta { 1: apiVersion, 2: kind }, 2: the object, ... }     what Kubernetes brings along
+"k8s\\0"  Unknown { 1: TypeMeta { 1: apiVersion, 2: kind }, 2: the object, ... }     built-in kinds: protobuf
 "{"...                                                                              custom resources: JSON
 "k8s:enc:" provider ":" version ":" key name ":" ...                                encrypted at rest
 "\\0k8s" algorithm checksum ...                                                      one of the above, compressed
@@ -42,12 +42,12 @@ class Stored:
 
 
 def read_stored(value: bytes) -> Stored:
-    """Raises: UnreadableValueError."""
+    """Decompress a value if necessary, and read its envelope. Raises: UnreadableValueError."""
     return read_plain(decompress(value))
 
 
 def find_stored(value: bytes) -> Stored | None:
-    """The same; None for what is no object of Kubernetes, or a broken one."""
+    """Like `read_stored`, but None for a value that is no Kubernetes object, or a broken one."""
     try:
         return read_stored(value)
     except UnreadableValueError:

@@ -1,7 +1,7 @@
 """Decoding of objects to the form of `kubectl get -o json`.
 
 Which fields are shown follows Go's rules for JSON: one that may be left out is when it is empty, all others are there
-even if nothing was written for them.
+even if nothing was written for them. fields.py defines the notation of a field's `shape` and `left`.
 """
 
 from __future__ import annotations

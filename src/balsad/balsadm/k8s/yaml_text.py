@@ -23,6 +23,7 @@ _WORDS: Final = frozenset(
     for word in ("y", "yes", "true", "on", "n", "no", "false", "off", "null")
     for form in (word, word.capitalize(), word.upper())
 ) | {"", "~", *(sign + form for sign in ("", "+", "-") for form in (".inf", ".Inf", ".INF")), ".nan", ".NaN", ".NAN"}
+"""Without quotes, YAML would read these as booleans, null or floats."""
 _NUMBER: Final = re.compile(
     r"[-+]?(0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO]?[0-7_]+|[1-9][0-9_]*|0"
     r"|(\.[0-9_]+|[0-9][0-9_]*(\.[0-9_]*)?)([eE][-+]?[0-9]+)?"
@@ -73,7 +74,9 @@ def _escaped(char: str) -> str:
     if char in yaml.emitter.Emitter.ESCAPE_REPLACEMENTS:
         return "\\" + yaml.emitter.Emitter.ESCAPE_REPLACEMENTS[char]
     code = ord(char)
-    return f"\\x{code:02X}" if code <= 0xFF else f"\\u{code:04X}" if code <= 0xFFFF else f"\\U{code:08X}"
+    if code <= 0xFF:
+        return f"\\x{code:02X}"
+    return f"\\u{code:04X}" if code <= 0xFFFF else f"\\U{code:08X}"
 
 
 def _node(value: Any) -> yaml.Node:
