@@ -15,7 +15,9 @@ from collections.abc import Sequence
 from typing import Final
 
 _UNTIL_CLOSED: Final = 'exec 3<&0; (read -r _ <&3; kill -s KILL 0) > /dev/null 2>&1 & exec "$@" < /dev/null 3<&-'
+"""Runs the command, beside a subshell that kills the process group when standard input closes."""
 _WHEN_CLOSED: Final = 'trap "" TERM; read -r _; exec "$@"'
+"""Runs the command once standard input closes, and ignores SIGTERM."""
 _LOG_PREFIX: Final = re.compile(r"^([EWI]\d{4} .*?\] |error: )")
 _START_S: Final = 60.0
 

@@ -31,14 +31,20 @@ class Forward:
         self._process: Companion | None = None
         self._container_id = ""
         self._failure: tuple[float, OSError] | None = None
+        """The earliest time for another attempt, and the error of the last one."""
         self._mutex = threading.Lock()
 
     def local_port(self, container_id: str) -> int:
-        """Raises OSError. kubectl would notice a replaced container only by failing the next connection."""
+        """The port on loopback that leads to the pod, opened anew if necessary. Raises OSError.
+
+        A new `container_id` reopens it: kubectl would notice a replaced container only by failing the next connection.
+        """
         with self._mutex:
             if self._process is None or not self._process.is_running or container_id != self._container_id:
-                if self._failure is not None and time.monotonic() < self._failure[0]:
-                    raise self._failure[1]
+                if self._failure is not None:
+                    retry_at, last_error = self._failure
+                    if time.monotonic() < retry_at:
+                        raise last_error
                 self.close()
                 try:
                     self._process, self._container_id = self._open(), container_id

@@ -47,7 +47,8 @@ class StatefulSet:
         self.cleanups.callback(self.api.close)
         self._resource: Resource | None = None
         self._forwards: dict[tuple[str, int], Forward] = {}
-        self._recent: tuple[float, dict[str, Resource]] = (0.0, {})
+        self._cached_pods: dict[str, Resource] = {}
+        self._cache_expires_at = 0.0
         self._mutex = threading.Lock()
 
     def read(self) -> Resource:
@@ -91,13 +92,13 @@ class StatefulSet:
     def pods(self) -> dict[str, Resource]:
         """By name; up to a second old."""
         with self._mutex:
-            if time.monotonic() > self._recent[0]:
+            if time.monotonic() > self._cache_expires_at:
                 labels = self.resource["spec"]["selector"].get("matchLabels", {})
                 selector = quote(",".join(f"{name}={value}" for name, value in labels.items()))
                 items = self.api.request("GET", f"pods?labelSelector={selector}")["items"]
-                pods = {pod["metadata"]["name"]: pod for pod in items if self._owns(pod)}
-                self._recent = (time.monotonic() + _RECENT_S, pods)
-            return self._recent[1]
+                self._cached_pods = {pod["metadata"]["name"]: pod for pod in items if self._owns(pod)}
+                self._cache_expires_at = time.monotonic() + _RECENT_S
+            return self._cached_pods
 
     def terminating_pods(self) -> list[str]:
         return sorted(name for name, pod in self.pods().items() if "deletionTimestamp" in pod["metadata"])
@@ -162,7 +163,7 @@ class StatefulSet:
         return self.api.now - datetime.fromisoformat(timestamp).timestamp()
 
     def log_command(self, name: str, *options: str) -> str:
-        """For the operator."""
+        """The command with which the operator can read the log of etcd's container in a pod."""
         container = self.container(self.resource["spec"]["template"])["name"]
         return self.kubectl.typed("logs", name, "-c", container, *options)
 
@@ -224,6 +225,7 @@ class StatefulSet:
         return {key: base64.b64decode(value) if kind == "secret" else value.encode() for key, value in data.items()}
 
     def content(self, reference: str) -> bytes:
+        """The value to which a reference refers."""
         template = self.resource["spec"]["template"]  # no Secret is read before the identity is checked
         source, _, key = reference.rpartition("/")
         entries: dict[str, bytes] = {}
