@@ -73,6 +73,8 @@ def _rows(calls: LoadTable, watches: LoadTable) -> dict[str, tuple[float, ...]]:
 
 
 class _CallSampler:
+    """Adds a sample of one method's calls to the tables. Each sampled call stands for `_stride` calls."""
+
     def __init__(self, method: Method, prefixes: LoadTable, clients: LoadTable) -> None:
         self._method, self._prefixes, self._clients = method, prefixes, clients
         self._random = Random(0)
@@ -83,12 +85,13 @@ class _CallSampler:
         method.calls_to_skip = 0
 
     def adjust(self) -> None:
+        """Choose the stride from the number of calls since the last adjustment."""
         calls, self._started = self._method.started - self._started, self._method.started
         self._stride, self._samples = 1 + calls // SAMPLES_PER_S, 0
         self._skip()
 
     def _skip(self) -> None:
-        """With geometric gaps each call has the same chance, whatever the pattern of the calls."""
+        """Set how many calls are skipped. With geometric gaps each has the same chance, whatever their pattern."""
         gap = 0.0 if self._stride == 1 else math.log(1 - self._random.random(), 1 - 1 / self._stride)
         self._method.calls_to_skip = int(gap)
 
@@ -107,7 +110,10 @@ class _CallSampler:
         if key == _PROBE_KEY and not is_write:
             return
         seconds = calls * max(0.0, connection.server.stopwatch() - read_at)
-        load = Load(0, 0, 0, calls, calls * len(request), seconds) if is_write else Load(calls, calls * size, seconds)
+        if is_write:
+            load = Load(writes=calls, write_bytes=calls * len(request), write_s=seconds)
+        else:
+            load = Load(reads=calls, read_bytes=calls * size, read_s=seconds)
         self._prefixes.add(prefix_of(key), load)
         self._clients.add(_client_name(connection, headers), load)
 
@@ -134,6 +140,7 @@ def _subject(method: str, request: bytes) -> tuple[bytes, bool]:
 
 
 def _key(request: bytes, start: int, end: int) -> bytes:
+    """The beginning of the key of the message at `request[start:end]`; empty if it does not start with one."""
     if start >= end or request[start] != _FIRST_FIELD:
         return b""
     length, first = read_uvarint(request, start + 1)

@@ -116,7 +116,7 @@ class Loopback:
     ) -> None:
         """`peer_name` and `peer_address`: certificate's name and address of the client for which the calls are made.
 
-        `is_inner`: see `Connection.is_inner`.
+        `is_inner`: the calls serve another call, so their connections stay open during a shutdown.
         """
         self._is_inner = is_inner
         self._server = server
@@ -182,10 +182,11 @@ class HttpCaller:
     """Base of the stream handlers whose call serves an HTTP request."""
 
     small_ticket: Ticket | None = None
+    """The HTTP request's place in a lane of `transport.admission`, if it is a small request."""
 
 
 def release_waiter(call: Call) -> None:
-    """Make way for other small calls before a wait that may take any time, in the gateway's lane as well."""
+    """Free the admission slot of a small call that may now wait for any time, and that of its HTTP request, if any."""
     call.release_if_small()
     end = call.connection.sink
     if isinstance(end, _End) and end.other is not None and not end.is_closing():

@@ -45,6 +45,7 @@ def mount(
 ) -> None:
     """Register gRPC on `server`, HTTP handlers on `paged`, metrics and health on `monitoring`.
 
+    `paged` is the server of plain HTTP requests; `recorder` is None without an audit log.
     This is a separate step because the member needs `server` to be made, and the services need the member.
     `append_counts` returns the number of MsgApps that this member has sent and received.
     """

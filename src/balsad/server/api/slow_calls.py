@@ -45,6 +45,7 @@ STATS: Final = "request stats"
 
 _RANGE: Final = "/etcdserverpb.KV/Range"
 _ROWS_TAG: Final = 0x1A
+"""Field 3: `prev_kvs` of a DeleteRangeResponse, `responses` of a TxnResponse."""
 _TXN: Final = "/etcdserverpb.KV/Txn"
 _KV: Final[dict[str, tuple[type[Message], type[Message]]]] = {
     _RANGE: (rpc_pb2.RangeRequest, rpc_pb2.RangeResponse),
@@ -55,6 +56,8 @@ _KV: Final[dict[str, tuple[type[Message], type[Message]]]] = {
 
 
 class SlowCalls:
+    """Logs the slow unary calls of a server."""
+
     def __init__(self, server: RpcServer, config: ServerConfig, slow_applies: Counter) -> None:
         self._server = server
         self._warn_s = config.warning_unary_request_duration_s or WARN_S  # as in etcd, 0 selects the default
@@ -66,6 +69,7 @@ class SlowCalls:
         self._checked_at = 0.0
         self._logs_all_stats = log.isEnabledFor(logging.DEBUG)
         self.notes_all = self._logs_all_stats or self._warn_s < CHECK_INTERVAL_S
+        """Whether every call is tracked from its start, so that `track_open_calls` need not run."""
         self._unary = [method for method in server.methods if not method.is_stream]
         for method in self._unary:
             if self.notes_all:
@@ -132,6 +136,7 @@ class _Ended:
         self._took_s = took_s
         self._raw_response = response
         self._refusal = refusal
+        # For a response that was sent in pieces, `response` is only a summary without the keys.
         self._omitted_bytes, self._row_counts = call.omitted or (0, [])
         self._minor = minor
 
@@ -140,6 +145,7 @@ class _Ended:
         return _KV[self._call.headers.path][1].FromString(self._raw_response or b"")
 
     def stats(self, began: float) -> dict[str, object]:
+        """The fields of the log line "request stats"; `began` is in seconds since 1970."""
         requests, request_bytes, responses, response_bytes, content = self._measure()
         start = datetime.fromtimestamp(began).astimezone().isoformat(timespec="microseconds")
         return {
@@ -155,7 +161,10 @@ class _Ended:
         }
 
     def _measure(self) -> tuple[int, int, int, int, str]:
-        """Count and size of the request, count and size of the response, and the request's text."""
+        """Count and size of the request, count and size of the response, and the request's text.
+
+        The numbers are -1 for a call that is not a range, put, delete or txn, or cannot be decoded.
+        """
         call = self._call
         if self._raw_response is None and call.headers.path == _TXN and len(call.message or b"") > LARGE_BYTES:
             return 0, 0, 0, 0, ""  # as for any rejected txn, without the time for decoding it

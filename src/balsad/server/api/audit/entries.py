@@ -38,11 +38,19 @@ KEYS_MAX: Final = 1000
 """Number of keys that the entry of a revoked lease lists."""
 
 _PLAIN: Final = re.compile(rb"[ !#-\[\]-~]*")
+"""Bytes that need no escape in a JSON string."""
 _TXN: Final = "/etcdserverpb.KV/Txn"
 _ALARM: Final = "/etcdserverpb.Maintenance/Alarm"
 _MAY_READ: Final = (_TXN, _ALARM)
 _PUT_LINE: Final = b'%b"call":"Put","key":"%b","before":%d,"after":%d,"result":"OK"}\n'
+_PUT_ITEMS: Final = 4
+"""Values that `_PUT_LINE` takes: the client's fields, the key, and the revisions before and after."""
 _NO_ADDRESS: Final = "@"
+"""The peer address of a client on a unix socket."""
+_UINT64_MASK: Final = (1 << 64) - 1
+"""Lease IDs are signed in requests, and shown unsigned."""
+_HEADER_TAG: Final = 0x0A
+_REVISION_TAG: Final = 0x18
 # Error texts that mean a missing permission, for status codes that also have other causes.
 _NO_RIGHTS: Final = ("permission denied", "user name is empty", "invalid auth token", "user not found")
 _MAY_BE_APPLIED: Final = (Code.CANCELED, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
@@ -90,14 +98,14 @@ def revision_of(response: bytes) -> int:
 
 def _revision_at(response: bytes) -> int:
     """The offset of the revision in `0a size 08 cluster 10 member 18 revision 20 term`; 0 if there is none."""
-    if not response or response[0] != 0x0A:
+    if not response or response[0] != _HEADER_TAG:
         return 0
     size, pos = read_uvarint(response, 1)
     end = pos + size
     while pos < end:
         tag = response[pos]
         pos += 1
-        if tag == 0x18:
+        if tag == _REVISION_TAG:
             return pos
         while response[pos] >= 128:
             pos += 1
@@ -160,34 +168,39 @@ def _add_request(fields: Fields, name: str, request: Any, response: bytes) -> bo
         add_range(fields, request.key, "" if name == "Put" else request.range_end)
         if name == "Put":
             if request.lease:
-                fields["lease"] = format_id(request.lease & (1 << 64) - 1)
+                fields["lease"] = format_id(request.lease & _UINT64_MASK)
             return True
         if name == "DeleteRange":
             fields["deleted"] = rpc_pb2.DeleteRangeResponse.FromString(response).deleted
             return bool(fields["deleted"])
         return False
+    _add_shown_fields(fields, name, request, response)
+    return False
+
+
+def _add_shown_fields(fields: Fields, name: str, request: Any, response: bytes) -> None:
+    """Add `request` to the entry of a call that is not about keys: its permission, and its fields in `_SHOWN`."""
     shown: Fields = {}
     for field, value in request.ListFields():
-        known = _SHOWN.get(field.name)
+        shown_name = _SHOWN.get(field.name)
         if field.name == "perm":
             shown["permission"] = value.Type.Name(value.permType) if value.permType in (0, 1, 2) else value.permType
             add_range(shown, value.key, value.range_end)
         elif name == "RoleRevokePermission" and field.name in ("key", "range_end"):
             shown[field.name] = text_of(value)
-        elif known is not None:
+        elif shown_name is not None:
             if field.name in _IDS:
-                value = format_id(value & (1 << 64) - 1)
+                value = format_id(value & _UINT64_MASK)
             elif field.enum_type is not None:
                 number = field.enum_type.values_by_number.get(value)
                 value = value if number is None else number.name
             elif field.name == "peerURLs":
                 value = list(value)
-            shown[known] = value
+            shown[shown_name] = value
     if name == "LeaseGrant" and response:
-        shown["id"] = format_id(rpc_pb2.LeaseGrantResponse.FromString(response).ID & (1 << 64) - 1)
+        shown["id"] = format_id(rpc_pb2.LeaseGrantResponse.FromString(response).ID & _UINT64_MASK)
     if shown:
         fields["request"] = shown
-    return False
 
 
 def add_range(fields: Fields, key: bytes, end: bytes | str) -> None:
@@ -202,12 +215,13 @@ def add_range(fields: Fields, key: bytes, end: bytes | str) -> None:
 
 def _txn(raw: bytes) -> Txn | None:
     try:
-        return read_txn(raw, 0, True) or txn_of(rpc_pb2.TxnRequest.FromString(raw))
+        return read_txn(raw, any_size=True) or txn_of(rpc_pb2.TxnRequest.FromString(raw))
     except DecodeError:
         return None
 
 
 def _add_txn(fields: Fields, raw: bytes, response: bytes) -> bool:
+    """Add the fields of a txn; returns whether it made a revision."""
     txn = _txn(raw)
     if txn is None:
         fields["unreadable"] = True
@@ -227,9 +241,10 @@ def _add_txn(fields: Fields, raw: bytes, response: bytes) -> bool:
 def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], left_out: list[Fields]) -> bool:
     """Add compares and operations of a txn, nested ones too, to the lists; returns whether it changed anything."""
     for compare in txn.compares:
-        of: Fields = {}
-        add_range(of, compare[2], compare[5])
-        compared.append(of)
+        _target, _result, key, _number, _value, range_end = compare
+        compare_fields: Fields = {}
+        add_range(compare_fields, key, range_end)
+        compared.append(compare_fields)
     if response is None:
         _list(txn.success + txn.failure, compared, done)
         return False
@@ -240,7 +255,8 @@ def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], l
         kind = operation[0]
         if kind == TXN:
             inner = response.responses[at].response_txn if at < len(response.responses) else None
-            changes |= _walk(operation[6], inner, compared, done, left_out)
+            nested_txn = operation[6]
+            changes |= _walk(nested_txn, inner, compared, done, left_out)
             continue
         _list([operation], compared, done)
         if kind in (PUT, KEEP):
@@ -253,16 +269,24 @@ def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], l
 
 
 def _list(operations: list[Operation], compared: list[Fields], listed: list[Fields]) -> None:
+    """Add operations to `listed` without their results. A nested txn adds both branches, and its compares."""
     for operation in operations:
-        kind = operation[0]
+        kind, key, delete_end, _value, lease_id, _flag, detail = operation
         if kind == TXN:
-            _walk(operation[6], None, compared, listed, listed)
+            _walk(detail, None, compared, listed, listed)
         elif kind != NOTHING:
-            end = operation[2] if kind == DELETE else operation[6].range_end if kind == RANGE else b""
-            fields: Fields = {"call": "Range" if kind in (GET, RANGE) else "DeleteRange" if kind == DELETE else "Put"}
-            add_range(fields, operation[1], end)
-            if kind in (PUT, KEEP) and operation[4]:
-                fields["lease"] = format_id(operation[4] & (1 << 64) - 1)
+            fields: Fields = {}
+            if kind == DELETE:
+                fields["call"] = "DeleteRange"
+                add_range(fields, key, end=delete_end)
+            elif kind in (GET, RANGE):
+                fields["call"] = "Range"
+                add_range(fields, key, end=detail.range_end if kind == RANGE else b"")
+            else:
+                fields["call"] = "Put"
+                add_range(fields, key, end=b"")
+                if lease_id:
+                    fields["lease"] = format_id(lease_id & _UINT64_MASK)
             listed.append(fields)
 
 
@@ -297,7 +321,7 @@ class FinishedCalls:
     __slots__ = ("_first", "_now", "_run", "_time", "ended", "header", "rate_limit", "requires_login")
 
     def __init__(self, now: Callable[[], bytes], first: Callable[[], object], rate_limit: RateLimit) -> None:
-        """`first` is called when there is something to `take`."""
+        """`now` returns the time as entries show it. `first` is called when there is something to `take`."""
         self._first = first
         self.rate_limit = rate_limit
         self.requires_login: Callable[[], bool] = lambda: False
@@ -309,6 +333,7 @@ class FinishedCalls:
         self.ended: list[list[Any] | Ended | bytes] = []
 
     def add(self, call: Call, code: int, text: str, response: bytes) -> None:
+        """Keep a finished call for `take`."""
         key = call.plain_key
         if key and code == 0:
             memo = call.connection.memo
@@ -335,6 +360,7 @@ class FinishedCalls:
         self.ended.append(item)
 
     def _start(self, call: Call) -> bytes:
+        """The client's fields of an entry. They are cached, with the user's name, in the connection's `memo`."""
         start = who_calls(call)
         connection = call.connection
         if connection.peer_address != GATEWAY:
@@ -353,7 +379,7 @@ class FinishedCalls:
         for item in ended:
             if isinstance(item, list):
                 lines.append(_put_lines(head, item))
-                count += len(item) // 4
+                count += len(item) // _PUT_ITEMS
                 continue
             line = item if isinstance(item, bytes) else self._line(item, revoked, reads=reads)
             if line:
@@ -390,12 +416,13 @@ class FinishedCalls:
 
 def _put_lines(head: bytes, run: list[Any]) -> bytes:
     """The lines of a run of puts, in the form in which `FinishedCalls` keeps them."""
-    if _PLAIN.fullmatch(b"".join(run[1::4])) is None:
-        run[1::4] = [to_json(text_of(key)) for key in run[1::4]]
+    keys = run[1::_PUT_ITEMS]
+    if _PLAIN.fullmatch(b"".join(keys)) is None:
+        run[1::_PUT_ITEMS] = [to_json(text_of(key)) for key in keys]
         template = head + _PUT_LINE.replace(b'"%b"', b"%b")
     else:
         template = head + _PUT_LINE
-    return template * (len(run) // 4) % tuple(run)
+    return template * (len(run) // _PUT_ITEMS) % tuple(run)
 
 
 def add_revoked(fields: Fields, keys: list[bytes]) -> bool:

@@ -46,7 +46,7 @@ WRITES: Final = frozenset(
     f"/etcdserverpb.{service}/{name}" for service, names in _WRITES.items() for name in names.split()
 )
 _SERVICES: Final = tuple(f"etcdserverpb.{service}" for service in _WRITES)
-_APART: Final = ("/etcdserverpb.Lease/LeaseKeepAlive",)
+_NEVER_RECORDED: Final = ("/etcdserverpb.Lease/LeaseKeepAlive",)
 GATHER_S: Final = 0.01
 
 
@@ -163,7 +163,7 @@ def record_calls(
     for method in server.methods:
         if method.path in WRITES:
             method.note_ends(recorder.on_end, with_fast=recorder.reads)
-        elif method.service in _SERVICES and method.path not in _APART:
+        elif method.service in _SERVICES and method.path not in _NEVER_RECORDED:
             method.note_ends(recorder.on_read_end, with_fast=recorder.reads)
     return {
         path: audited(handler, recorder.add) if path.startswith("/v2/") else handler for path, handler in mounts.items()

@@ -65,6 +65,7 @@ class _RecordingResponder(HeaderResponder):
         super().start(status, headers)
 
     def _record(self, status: int, index: str) -> None:
+        """Add the entry. `status` is 0 if the client left before the response; `index` is empty if there is none."""
         request = self._request
         path = request.path
         fields: Fields = {"call": f"v2 {request.method}"}
@@ -76,7 +77,15 @@ class _RecordingResponder(HeaderResponder):
             fields["index"] = int(index)
         if status:
             fields["status"] = status
-        fields["result"] = "Canceled" if not status else "OK" if status < 400 else _RESULTS.get(status, "Unknown")
-        given = basic_auth(request.headers.get("authorization", ""))
-        user = "" if given is None else given[0]
-        self._add(who(request.peer_address, request.peer_name, user), fields, status not in (0, 400, 401, 403))
+        fields["result"] = _result_name(status)
+        credentials = basic_auth(request.headers.get("authorization", ""))
+        user = "" if credentials is None else credentials[0]
+        is_authenticated = status not in (0, 400, 401, 403)
+        self._add(who(request.peer_address, request.peer_name, user), fields, is_authenticated)
+
+
+def _result_name(status: int) -> str:
+    """The name of the gRPC code that corresponds to an HTTP status."""
+    if not status:
+        return "Canceled"
+    return "OK" if status < 400 else _RESULTS.get(status, "Unknown")

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 GRPC_TYPE: Final = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _UNSENT_BYTES_MAX: Final = 1 << 20
 _WHOLE_BYTES_MAX: Final = 256 << 10
+"""A larger response of the KV service is converted while it arrives, not as a whole."""
 _MESSAGE_HEAD_BYTES: Final = 5
 SENT_PER_ITERATION: Final = 256
 _WINDOW_POLL_S: Final = 0.005
@@ -31,7 +32,7 @@ Metadata = tuple[tuple[str, str], ...]
 
 
 def broken_json_code(route: Route) -> Code:
-    """For streams of requests etcd's gateway does not report the error as the client's."""
+    """The status code for invalid JSON. For a stream of requests, etcd's gateway does not blame the client."""
     return Code.UNKNOWN if route.has_many_requests else Code.INVALID_ARGUMENT
 
 
@@ -144,8 +145,11 @@ class StreamingCall(_Call):
         self._unrendered: deque[bytes] = deque()
         self._is_rendering = False
         self._is_draining = False
+        """Whether `_drain` is running. The renderer may call back at once, which must not start it again."""
         self._status: Status | None = None
+        """The status of the call once it has ended. The response ends after all messages are rendered."""
         self._on_resumed: Callable[[], None] | None = None
+        """Continues `feed` after the client has read."""
         responder.on_writable = self._on_writable
 
     def feed(self, messages: list[bytes], then: Callable[[], None], start: int = 0) -> None:

@@ -156,7 +156,9 @@ def _base64(text: str, field: Any) -> str:
     """The text without line breaks. Go expects padding if the length with them is a multiple of 4, and else none."""
     joined = text.replace("\n", "").replace("\r", "")
     match = _BASE64.fullmatch(joined)
-    if match is None or len(joined) % 4 == 1 or (match[1] if len(text) % 4 else len(joined) % 4):
+    is_padding_expected = len(text) % 4 == 0
+    has_wrong_padding = len(joined) % 4 != 0 if is_padding_expected else joined.endswith("=")
+    if match is None or len(joined) % 4 == 1 or has_wrong_padding:
         raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(text)}")
     return joined
 

@@ -52,6 +52,7 @@ def _bad(char: int, where: str) -> GoJsonError:
 Span = tuple[int, int]
 """Start and end of a value in the text."""
 Ends = dict[int, int]
+"""The end of each scanned object and array, by its start."""
 
 
 def scan(text: bytes, pos: int = 0, ends: Ends | None = None) -> Span:
@@ -59,7 +60,7 @@ def scan(text: bytes, pos: int = 0, ends: Ends | None = None) -> Span:
     pos = skip_space(text, pos)
     start = pos
     if pos >= len(text):
-        raise EndOfInputError(True)
+        raise EndOfInputError(is_empty=True)
     if ends is None:
         ends = {}
     else:
@@ -69,7 +70,7 @@ def scan(text: bytes, pos: int = 0, ends: Ends | None = None) -> Span:
     try:
         return start, _scan(text, pos, ends)
     except IndexError:
-        raise EndOfInputError(False) from None
+        raise EndOfInputError(is_empty=False) from None
 
 
 def skip_space(text: bytes, pos: int) -> int:

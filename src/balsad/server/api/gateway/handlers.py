@@ -44,8 +44,8 @@ _INLINE_BYTES_MAX: Final = 256 << 10
 _INLINE_VALUES_MAX: Final = 512
 """Bodies within both limits are parsed on the event loop, in a few milliseconds at most."""
 _PLAIN_VALUES_MAX: Final = 8192
-"""The same limit for plain bodies, which are read faster. A txn with three lists of 128 entries fits, also with
-every field given.
+"""The same limit for plain bodies (see `plain_json`), which are read faster. A txn with three lists of 128 entries
+fits, also with every field given.
 """
 VALUES_MAX: Final = 250_000
 """Maximum number of JSON values in a body: parsing takes about 300 bytes of memory for each."""
@@ -219,7 +219,10 @@ def _header_metadata(request: HttpRequest) -> Metadata:
 
 
 def _client(request: HttpRequest, *, with_port: bool) -> Metadata:
-    """Without the port, all connections of a host share one cached header block."""
+    """The metadata that names the HTTP client: its address, and the name in its certificate.
+
+    Without the port, all connections of a host share one cached header block.
+    """
     address = request.peer_address if with_port else request.peer_address.rpartition(":")[0]
     name = quote(request.peer_name, safe=" ,:@")
     return (GATEWAY_ADDRESS.decode(), address), (GATEWAY_CERTIFICATE.decode(), name)

@@ -47,7 +47,7 @@ class ValueSearch:
     def __init__(self) -> None:
         self.position = 0
         self.values = 0
-        """In the pieces that did not have the end."""
+        """Approximate number of JSON values in the pieces that were searched without finding the end."""
         self._depth = 0
         self._is_in_string = False
 
@@ -99,6 +99,7 @@ class RequestStream:
         self._metadata = metadata
         self._search = ValueSearch()
         self._unyielded_bytes = 0
+        """Cost of the requests sent since this stream last yielded to the event loop."""
         self._job: ParseJob | None = None
         self._call: StreamingCall | None = None
         responder.on_close = self._cancel
@@ -115,6 +116,7 @@ class RequestStream:
         asyncio.get_running_loop().call_soon(self._read)
 
     def _read(self) -> None:
+        """Look for the next request in the body: parse it, wait for more of it, or end the requests."""
         if self._responder.closed:
             return
         body, search = self._body, self._search

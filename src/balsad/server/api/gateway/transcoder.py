@@ -21,6 +21,8 @@ _LENGTH_DELIMITED: Final = 2
 
 
 class Transcoder:
+    """Converts one encoded message of type `kind` and `size` bytes. Its generators yield when they need more input."""
+
     def __init__(self, kind: type[Message], size: int) -> None:
         self._input = bytearray()
         self._output: list[str] = []
@@ -40,27 +42,29 @@ class Transcoder:
         return bytes(self._input[:size])
 
     def _message(self, kind: type[Message], left: int) -> Iterator[None]:
+        """Write the JSON object for the next `left` bytes of input, field by field."""
         write = self._output.append
         write("{")
-        previous, closing = 0, ""
+        previous_number, closing = 0, ""
         while left:
             head = yield from self._peek(min(left, _FIELD_HEAD_BYTES_MAX))
             tag, head_size = read_uvarint(head, 0)
-            number, head_size = read_uvarint(head, head_size)
-            size = number if tag & 7 == _LENGTH_DELIMITED else 0
+            length_or_value, head_size = read_uvarint(head, head_size)
+            size = length_or_value if tag & 7 == _LENGTH_DELIMITED else 0
             left -= head_size + size
             field: Any = kind.DESCRIPTOR.fields_by_number[tag >> 3]
             opening = f'"{field.name}":[' if is_repeated(field) else f'"{field.name}":'
-            if field.number == previous:
+            if field.number == previous_number:
                 write(",")
             else:
-                write(f"{closing},{opening}" if previous else opening)
-            previous, closing = field.number, "]" if is_repeated(field) else ""
+                write(f"{closing},{opening}" if previous_number else opening)
+            previous_number, closing = field.number, "]" if is_repeated(field) else ""
             if field.message_type is not None and size > _WHOLE_BYTES_MAX:
                 del self._input[:head_size]
                 yield from self._message(GetMessageClass(field.message_type), size)
             else:
                 data = yield from self._peek(head_size + size)
                 del self._input[: len(data)]
+                # Render a message with only this field, and keep its value.
                 write(render(kind.FromString(data)).removeprefix("{" + opening).removesuffix(closing + "}"))
         write(closing + "}")

@@ -137,9 +137,10 @@ class Tracing:
         if opened.end_inner is not None:
             opened.end_inner(now)
         elif self._has_operations:
-            done = operations.operation(call.headers.path, call.asked or b"", text, response)
-            if done is not None:
-                self._inner(opened, done[0], done[1], opened.began).end(now)
+            operation = operations.operation(call.headers.path, call.asked or b"", text, response)
+            if operation is not None:
+                name, attributes = operation
+                self._inner(opened, name, attributes, opened.began).end(now)
         span = opened.span
         span.set_attributes(self._attributes(call, code))
         if code in _FAULTS:

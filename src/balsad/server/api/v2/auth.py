@@ -1,5 +1,8 @@
 """Handlers for /v2/auth: users, roles, and authentication on or off.
 
+Each handler builds a `Flow`: a generator that `V2Auth.run` resumes after each request to the log or password hash.
+Here a flow returns the HTTP status and the JSON body.
+
 Source: etcd server/etcdserver/api/v2http/client_auth.go.
 """
 
@@ -58,8 +61,9 @@ class AuthHandlers:
         auth = self._auth
         is_open = request.method == "GET" and request.path == f"{PREFIX}/enable"
 
-        def whole() -> Flow[tuple[int, str]]:
-            if not (yield from auth.allow_user(request) if is_open else auth.allow_root(request)):
+        def checked_flow() -> Flow[tuple[int, str]]:
+            check = auth.allow_user(request) if is_open else auth.allow_root(request)
+            if not (yield from check):
                 return 401, ""
             return (yield from flow)
 
@@ -72,7 +76,7 @@ class AuthHandlers:
                 return
             responder.respond(status, {**self._headers, **JSON}, f"{text}\n".encode() if text else b"")
 
-        self._auth.run(whole(), done, lambda failure: self._fail(responder, failure))
+        self._auth.run(checked_flow(), done, lambda failure: self._fail(responder, failure))
 
     def _fail(self, responder: HttpResponder, failure: Failure) -> None:
         if responder.closed:
@@ -95,7 +99,8 @@ class AuthHandlers:
             message(responder, 400, "Invalid path")
             return None
         name = pieces[2] if len(pieces) == 3 else ""
-        return None if self._is_refused(request, responder, "GET", *(("PUT", "DELETE") if name else ())) else name
+        methods = ("GET", "PUT", "DELETE") if name else ("GET",)
+        return None if self._is_refused(request, responder, *methods) else name
 
     # ---- handlers
 
@@ -152,7 +157,8 @@ class AuthHandlers:
         def flow() -> Flow[tuple[int, str]]:
             if not name:
                 users = [self._with_roles(auth.user(user_name), skip_missing=True) for user_name in auth.users()]
-                return 200, f'{{"users":{"[" + ",".join(users) + "]" if users else "null"}}}'
+                listed = f"[{','.join(users)}]" if users else "null"
+                return 200, f'{{"users":{listed}}}'
             if request.method == "GET":
                 return 200, self._with_roles(auth.user(name), skip_missing=False)
             if request.method == "DELETE":

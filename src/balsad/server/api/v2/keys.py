@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 _log = get_logger(__name__)
 
 _WITHOUT_NODES: Final = frozenset(("set", "compareAndSwap", "create", "update"))
+"""Actions whose response has no nodes if the request sets `noValueOnSuccess`."""
 _UNSENT_BYTES_MAX: Final = 1 << 20
 """With more unsent bytes, events of a stream wait in the watcher, which limits their number."""
 _BYTES_PER_ITERATION: Final = 256 << 10
@@ -55,10 +56,10 @@ class KeysHandler:
             self._complain(responder, complaint)
             return
 
-        def done(may: bool) -> None:
+        def done(is_allowed: bool) -> None:
             if responder.closed:
                 return
-            if may:
+            if is_allowed:
                 self._serve_authorized(v2_request, responder, without_nodes)
             else:
                 self._complain(responder, V2Error(errors.UNAUTHORIZED, NO_CREDENTIALS))
@@ -72,6 +73,7 @@ class KeysHandler:
 
     def _serve_authorized(self, v2_request: Request, responder: HttpResponder, without_nodes: bool) -> None:
         began = self._requests.monotonic()
+        # QGET is etcd's name for a read that goes through the log.
         method = "QGET" if v2_request.method == "GET" and v2_request.quorum else v2_request.method
         if not v2_request.wait:
             self._metrics.http_received.of(method).inc()
@@ -122,6 +124,7 @@ class KeysHandler:
 
 
 def _positions(requests: V2Requests, etcd_index: int) -> dict[str, str]:
+    """The headers of a successful response: its content type, the store's index, and Raft's index and term."""
     return {
         **JSON,
         "X-Etcd-Index": str(etcd_index),

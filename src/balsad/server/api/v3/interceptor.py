@@ -50,10 +50,15 @@ class Interceptor:
             _LearnerError if service.parts.config.level.has_new_errors else NotSupportedForLearnerError
         )
         self.client_requests: dict[tuple[str, str], Counter] = {}
-        self._led = LeaderRequiredStreams(service.driver, service.parts.config.election_timeout_s)
+        """Number of requests by kind and client API version."""
+        self._leader_required = LeaderRequiredStreams(service.driver, service.parts.config.election_timeout_s)
 
     def admit(self, headers: Headers, serves_learner: bool = False, kind: str = "unary") -> Caller:
-        """Raises: NoLeaderError, NotSupportedForLearnerError."""
+        """Count a request, and check that this member may serve it. `kind` is "unary" or "stream".
+
+        `serves_learner`: a learner may serve the request, too.
+        Raises: NoLeaderError, NotSupportedForLearnerError.
+        """
         caller: Caller | None = headers.memo
         if caller is None:
             caller = headers.memo = self._caller(headers, kind)
@@ -92,7 +97,7 @@ class Interceptor:
         caller = self.admit(call.headers, kind="stream")
         handler = make()
         if caller.requires_leader:
-            self._led.add(call, handler)
+            self._leader_required.add(call, handler)
         return handler
 
     def _caller(self, headers: Headers, kind: str) -> Caller:

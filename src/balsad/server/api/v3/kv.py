@@ -1,4 +1,13 @@
-"""gRPC service etcdserverpb.KV: range, put, delete, txn, compaction."""
+"""gRPC service etcdserverpb.KV: range, put, delete, txn, compaction.
+
+A read is served by the first of these paths that fits:
+
+    `range_now`, `txn_now`   the transport's fast path, without a Call: the read needs no quorum and is small
+    `range`, `txn`           wait for the read index unless the read is serializable, check permissions, respond
+    `core/reads`             a long read, with many keys or bytes, is read in slices and sent in pieces
+
+Writes are checked here, and proposed by `Service`. `raw` is always the encoded request.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +63,7 @@ class KvApi:
         self._checks_sorting = parts.config.level.has_new_errors
         self._large_txns = LargeTxns(service, self._check_txn, self._serve_txn)
         self.ranges = 0
+        """Number of range requests, for the metrics."""
 
     def register(self, server: RpcServer) -> None:
         self._reads.server = server
@@ -193,6 +203,7 @@ class KvApi:
             raw = known_bytes(request)
             put = put_of(request)
             check_operation(put)
+        # A tracked put without a lease (4) and prev_kv (5) is written to the audit log by its key (1) alone.
         if call.asked is not None and put[0] == PUT and not put[4] and not put[5]:
             call.plain_key = put[1]
         self._service.put(call, raw, put)

@@ -63,8 +63,8 @@ class LargeTxns:
             self._service.large_txn(call, raw, txn, hazards)
 
     def _parse(self, raw: bytes) -> tuple[bytes, Txn, int]:
-        """The bytes for the log, the checked txn, and its hazards. Raises: RequestError."""
-        txn = read_txn(raw, 0, True)
+        """The bytes for the log, the checked txn, and its flags from `core.kv.hazards`. Raises: RequestError."""
+        txn = read_txn(raw, any_size=True)
         if txn is None:
             request = decode_txn(raw)
             txn = txn_of(request)

@@ -37,6 +37,10 @@ RENEWAL_BYTES: Final = 64
 LEASE_ID_BYTES_MAX: Final = 9
 """Length of a varint below 2**63; negative ids take ten bytes."""
 
+_REQUEST_ID_TAG: Final = 0x08
+_RESPONSE_ID_TAG: Final = b"\x10"
+_RESPONSE_TTL_TAG: Final = b"\x18"
+
 
 class LeaseApi:
     def __init__(self, service: Service, interceptor: Interceptor) -> None:
@@ -61,7 +65,9 @@ class LeaseApi:
         peers = self._parts.peers
         if self._parts.lessor.is_primary:
             # A leader that was replaced while it was paused does not know the newest leases.
-            self._service.driver.leadership.confirm(lambda error: self._look_up(call, request, error), True)
+            self._service.driver.leadership.confirm(
+                lambda error: self._look_up(call, request, error), needs_applied=True
+            )
         elif peers is None:
             call.fail(NoLeaderError.code, NoLeaderError.message)
         else:
@@ -146,6 +152,12 @@ class LeaseApi:
 class _KeepAlive:
     """A stream of renewals, whose responses are sent in order.
 
+    A renewal that `_renew_at_once` cannot serve is queued in `_waiting`, and passes these steps:
+
+        _renew_waiting           waits until the caller's login is applied on this member
+        _on_caller_known         waits until it is certain whether this member leads
+        _renew_all               renews on the leader; a follower asks the leader, and continues in `_on_renewed`
+
     The renewal of an expired lease waits until the lease is revoked, and later renewals wait with it.
     """
 
@@ -157,7 +169,7 @@ class _KeepAlive:
         self._leadership = service.driver.leadership
         self._confirmed = 0  # how many of the waiting renewals the last confirmation of leadership covers
         self._retry: asyncio.TimerHandle | None = None
-        self._give_up_at = 0.0
+        self._give_up_at = 0.0  # the deadline for retries of the first waiting renewal; 0 before its first retry
         self._half_closed = False
         self._asking = False  # whether a response for the first waiting renewal is in progress
         self.on_responded: Callable[[], None] | None = None
@@ -187,7 +199,7 @@ class _KeepAlive:
         It accepts only protobuf's canonical bytes, and copies the id's bytes into the response.
         """
         size = len(raw)
-        if not 2 <= size <= LEASE_ID_BYTES_MAX + 1 or raw[0] != 8 or raw[-1] == 0:
+        if not 2 <= size <= LEASE_ID_BYTES_MAX + 1 or raw[0] != _REQUEST_ID_TAG or raw[-1] == 0:
             return False
         parts = self._parts
         lessor = parts.lessor
@@ -205,7 +217,7 @@ class _KeepAlive:
             ttl = lessor.renew(lease_id, now)
         except (LeaseNotFoundError, LeaseExpiredError):
             return False
-        self._call.send(header + b"\x10" + raw[1:] + b"\x18" + uvarint(ttl))
+        self._call.send(header + _RESPONSE_ID_TAG + raw[1:] + _RESPONSE_TTL_TAG + uvarint(ttl))
         return True
 
     def on_half_close(self) -> None:
@@ -311,9 +323,9 @@ class _KeepAlive:
     def _send_renewal(self, header: bytes, lease_id: int, ttl: int) -> None:
         parts = [header]
         if lease_id:
-            parts.append(b"\x10" + varint(lease_id))
+            parts.append(_RESPONSE_ID_TAG + varint(lease_id))
         if ttl:
-            parts.append(b"\x18" + uvarint(ttl))
+            parts.append(_RESPONSE_TTL_TAG + uvarint(ttl))
         self._call.retain(-RENEWAL_BYTES)
         self._call.send(b"".join(parts))
         if self.on_responded is not None:

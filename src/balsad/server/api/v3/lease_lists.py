@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 MANY: Final = 5000
 """Shorter lists are written at once."""
 AT_ONCE: Final = 4096
+"""Items that are sorted in one slice."""
+
+# Field numbers of LeaseLeasesResponse.leases and LeaseTimeToLiveResponse.keys.
 _LEASE: Final = 2
 _KEY: Final = 5
 

@@ -33,6 +33,14 @@ CHUNK_BYTES: Final = 32 * 1024
 QUEUED_BYTES_MAX: Final = 1 << 20
 CHUNKS_PER_ITERATION: Final = 16
 
+# Tags and numbers of the response fields that are encoded by hand.
+_HASH_TAG: Final = b"\x10"
+_COMPACT_REVISION_TAG: Final = b"\x18"
+_HASH_REVISION_TAG: Final = b"\x20"
+_REMAINING_BYTES_TAG: Final = b"\x10"
+_BLOB_FIELD: Final = 3
+_VERSION_FIELD: Final = 4
+
 
 class MaintenanceApi:
     def __init__(self, service: Service, interceptor: Interceptor, health: Health | None = None) -> None:
@@ -113,7 +121,7 @@ class MaintenanceApi:
 
             def respond(seconds: float) -> None:
                 parts.metrics.hash_s.observe(seconds)
-                call.respond(parts.header_now() + (b"\x10" + uvarint(job.value) if job.value else b""))
+                call.respond(parts.header_now() + (_HASH_TAG + uvarint(job.value) if job.value else b""))
 
             _hash_in_slices(call, job.step, respond, job.close)
 
@@ -131,11 +139,11 @@ class MaintenanceApi:
             response = job.result
             fields = [parts.header.at(response.current_revision)]
             if response.hash:
-                fields.append(b"\x10" + uvarint(response.hash))
+                fields.append(_HASH_TAG + uvarint(response.hash))
             if response.compact_revision:
-                fields.append(b"\x18" + varint(response.compact_revision))
+                fields.append(_COMPACT_REVISION_TAG + varint(response.compact_revision))
             if parts.config.level.has_storage_version:
-                fields.append(b"\x20" + varint(request.revision or response.current_revision))
+                fields.append(_HASH_REVISION_TAG + varint(request.revision or response.current_revision))
             call.respond(b"".join(fields))
 
         _hash_in_slices(call, job.step, respond)
@@ -226,8 +234,8 @@ class _SnapshotCall:
         self._offset = 0
         self._digest = hashlib.sha256()
         self._version = b""  # ends each message, from level 3.6 on
-        self._asked = False
-        self._pumping = False
+        self._asked = False  # whether the client's request has arrived
+        self._pumping = False  # whether `_resume_pump` is scheduled
 
     def on_message(self, raw: bytes) -> None:
         decode(rpc_pb2.SnapshotRequest, raw)
@@ -249,7 +257,7 @@ class _SnapshotCall:
         parts = self._parts
         self._snapshot = parts.booted.backend.committed_snapshot()
         if parts.config.level.has_storage_version and (version := parts.storage_version.written):
-            self._version = bytes_field(4, version.encode())
+            self._version = bytes_field(_VERSION_FIELD, version.encode())
         self._began = time.perf_counter()
         log.info("sending database snapshot to client", extra={"total-bytes": self._snapshot.size})
         self._call.on_writable = self._pump
@@ -270,7 +278,7 @@ class _SnapshotCall:
             if call.pending_bytes > QUEUED_BYTES_MAX:
                 return  # `on_writable` continues
             if self._offset >= snapshot.size:
-                call.send(bytes_field(3, self._digest.digest()) + self._version)
+                call.send(bytes_field(_BLOB_FIELD, self._digest.digest()) + self._version)
                 log.info("successfully sent database snapshot to client", extra={"total-bytes": snapshot.size})
                 call.finish()
                 self._close()
@@ -284,7 +292,8 @@ class _SnapshotCall:
             self._offset += len(blob)
             self._digest.update(blob)
             left = snapshot.size - self._offset
-            call.send((b"\x10" + uvarint(left) if left else b"") + bytes_field(3, blob) + self._version)
+            remaining_field = _REMAINING_BYTES_TAG + uvarint(left) if left else b""
+            call.send(remaining_field + bytes_field(_BLOB_FIELD, blob) + self._version)
         self._pumping = True
         asyncio.get_running_loop().call_soon(self._resume_pump)
 

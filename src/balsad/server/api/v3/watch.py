@@ -56,7 +56,16 @@ TOO_LONG: Final = "etcdserver: too many requests: the total size of the watched 
 
 _REPORTED_ERRORS: Final = (InvalidAuthTokenError, AuthOldRevisionError, UserEmptyError)
 """Errors that are sent to the client as they are; all others become a denied permission."""
+
+# Responses are encoded by hand. These are the tags of WatchResponse's fields, and its flags when they are set.
+_WATCH_ID_TAG: Final = b"\x10"
+_CREATED: Final = b"\x18\x01"
+_CANCELED: Final = b"\x20\x01"
+_COMPACT_REVISION_TAG: Final = b"\x28"
+_CANCEL_REASON_TAG: Final = b"\x32"
 _FRAGMENT: Final = b"\x38\x01"
+_EVENT_TAG: Final = b"\x5a"
+
 _FRAGMENT_STRIDES: Final = (1024, 32, 1)
 """Numbers of events that are added to a fragment together, as long as they fit."""
 INVALID_WATCH_ID: Final = -1
@@ -103,11 +112,15 @@ class _WatchOptions:
         self.fragment = request.fragment
         self.progress = request.progress_notify
         self.elide_progress = False
+        """Whether it got events in this interval, so that the next periodic progress notification is skipped."""
         self.id_field = b""
+        """Its encoded `watch_id`."""
         self.key_bytes = len(request.key) + len(request.range_end)
 
 
 class _WatchCall:
+    """One Watch stream: it passes the client's requests to the store, and encodes the events of its watchers."""
+
     __slots__ = (
         "_access",
         "_api",
@@ -135,7 +148,7 @@ class _WatchCall:
         self._options: dict[int, _WatchOptions] = {}
         self._progress_timer: asyncio.TimerHandle | None = None
         self._progress_retry: asyncio.TimerHandle | None = None
-        self._held: list[bytes] = []
+        self._held: list[bytes] = []  # requests that wait until the caller's login is applied on this member
         self._logged_count = MANY_WATCHES
         api.calls[call] = self._options
 
@@ -247,10 +260,10 @@ class _WatchCall:
 
     def _send_created(self, revision: int, watch_id: int, reason: str) -> None:
         """Confirm a watcher; with a `reason` it was not created."""
-        parts = [self._header.at(revision), _id_field(watch_id), b"\x18\x01"]
+        parts = [self._header.at(revision), _id_field(watch_id), _CREATED]
         if reason:
             text = reason.encode()
-            parts.append(b"\x20\x01\x32" + uvarint(len(text)) + text)
+            parts.append(_CANCELED + _CANCEL_REASON_TAG + uvarint(len(text)) + text)
         self._call.send(b"".join(parts))
 
     def _forget(self, watch_id: int) -> None:
@@ -265,9 +278,9 @@ class _WatchCall:
         self._send_canceled(watch_id, self._store.current_revision, 0)
 
     def _send_canceled(self, watch_id: int, revision: int, compact_revision: int) -> None:
-        parts = [self._header.at(revision), _id_field(watch_id), b"\x20\x01"]
+        parts = [self._header.at(revision), _id_field(watch_id), _CANCELED]
         if compact_revision:
-            parts.append(b"\x28" + varint(compact_revision))
+            parts.append(_COMPACT_REVISION_TAG + varint(compact_revision))
         self._call.send(b"".join(parts))
 
     def _resume(self) -> None:
@@ -330,7 +343,7 @@ class _WatchCall:
             return _with_events(b"", self._events(batch, options))
         event = batch.events[0]
         encoded = event.encoded_with_prev(self._store) if options.previous else event.encoded
-        return b"\x5a%b%b" % (uvarint(len(encoded)), encoded)
+        return b"\x5a%b%b" % (uvarint(len(encoded)), encoded)  # with _EVENT_TAG
 
     def _events(self, batch: WatchBatch, options: _WatchOptions) -> list[bytes]:
         if options.previous:
@@ -387,12 +400,12 @@ class _WatchCall:
 
 
 def _id_field(watch_id: int) -> bytes:
-    return b"\x10" + varint(watch_id) if watch_id else b""
+    return _WATCH_ID_TAG + varint(watch_id) if watch_id else b""
 
 
 def _with_events(head: bytes, events: list[bytes]) -> bytes:
     parts = [head]
     for event in events:
-        parts.append(b"\x5a" + uvarint(len(event)))
+        parts.append(_EVENT_TAG + uvarint(len(event)))
         parts.append(event)
     return b"".join(parts)

@@ -1,8 +1,9 @@
 """Handlers for /debug/requests and /debug/events, at log level debug: the last calls of each service, by duration.
 
-    family  grpc.Recv.etcdserverpb.KV        ?fam=..&b=N shows what is in a bucket, b=-1 what runs (by number alone)
+    family  one service, such as grpc.Recv.etcdserverpb.KV; ?fam=..&b=N shows one of its buckets
     bucket  0 .. 7: calls above a minimum duration; 8: errors; each keeps the last ten
             9, 10, 11: durations in the last minute, in the last hour, in total
+            -1: calls in progress, which are counted but not listed
 
 A call is recorded when it ends, without its content.
 Source: golang.org/x/net/trace, for the form of the pages; etcd embed/serve.go.
@@ -95,6 +96,8 @@ class CallTraces:
 
 
 def _both(before: Callable[[float, bool], None] | None, family: Family, path: str) -> Callable[[float, bool], None]:
+    """An observer of a method's calls that runs the previous observer, then adds the call to `family`."""
+
     def observe(seconds: float, failed: bool) -> None:
         if before is not None:
             before(seconds, failed)

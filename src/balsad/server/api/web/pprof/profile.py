@@ -16,8 +16,15 @@ from typing import Final, NamedTuple
 
 from balsad.base.wire import bytes_field, uvarint, varint
 
+# Field numbers of the message Profile.
+SAMPLE_TYPE: Final = 1
+SAMPLE: Final = 2
+LOCATION: Final = 4
+FUNCTION: Final = 5
+STRING_TABLE: Final = 6
 TIME_NANOS: Final = 9
 DURATION_NANOS: Final = 10
+PERIOD_TYPE: Final = 11
 PERIOD: Final = 12
 DEFAULT_SAMPLE_TYPE: Final = 14
 
@@ -55,26 +62,32 @@ def encode(
     out = bytearray()
 
     def text(value: str) -> int:
+        """The index of a string in the string table."""
         return strings.setdefault(value, len(strings))
 
     def value_type(number: int, of: ValueType) -> bytes:
         return bytes_field(number, _numbers((1, text(of.kind)), (2, text(of.unit))))
 
     for sample_type in types:
-        out += value_type(1, sample_type)
+        out += value_type(SAMPLE_TYPE, sample_type)
     for stack, values in counts.items():
         ids = b"".join(uvarint(places.setdefault(place, len(places) + 1)) for place in stack)
-        out += bytes_field(2, bytes_field(1, ids) + bytes_field(2, b"".join(map(varint, values))))
+        # Sample {1: location_id, 2: value}
+        out += bytes_field(SAMPLE, bytes_field(1, ids) + bytes_field(2, b"".join(map(varint, values))))
     for place, number in places.items():
-        function = functions.setdefault(place[:2], len(functions) + 1)
+        function = functions.setdefault((place.function, place.file), len(functions) + 1)
+        # Location {1: id, 3: address, 4: Line {1: function_id, 2: line}}
         line = bytes_field(4, _numbers((1, function), (2, place.line)))
-        out += bytes_field(4, _numbers((1, number), (3, number)) + line)
+        out += bytes_field(LOCATION, _numbers((1, number), (3, number)) + line)
     for (name, file), number in functions.items():
-        out += bytes_field(5, _numbers((1, number), (2, text(name)), (3, text(name)), (4, text(file))))
+        # Function {1: id, 2: name, 3: system_name, 4: filename}
+        out += bytes_field(FUNCTION, _numbers((1, number), (2, text(name)), (3, text(name)), (4, text(file))))
     period_type, period_length = period
-    tail = value_type(11, period_type) + _numbers((PERIOD, period_length), (DEFAULT_SAMPLE_TYPE, text(default_type)))
+    # Encoded before the string table, to which they add.
+    tail = value_type(PERIOD_TYPE, period_type)
+    tail += _numbers((PERIOD, period_length), (DEFAULT_SAMPLE_TYPE, text(default_type)))
     for value in strings:
-        out += _tag(6, 2) + uvarint(len(value.encode("utf-8", "replace"))) + value.encode("utf-8", "replace")
+        out += _tag(STRING_TABLE, 2) + uvarint(len(value.encode("utf-8", "replace"))) + value.encode("utf-8", "replace")
     out += tail + _numbers((TIME_NANOS, time_ns), (DURATION_NANOS, duration_ns))
     return gzip.compress(bytes(out), compresslevel=1)
 
@@ -103,6 +116,7 @@ def stack_text(stack: Stack, addresses: dict[Location, int]) -> str:
 
 
 def _numbers(*fields: tuple[int, int]) -> bytes:
+    """Encode varint fields, each given as its number and value."""
     return b"".join(_tag(number, 0) + varint(value) for number, value in fields if value)
 
 
