@@ -30,6 +30,7 @@ from balsad.server.transport.tls.handshake_errors import handshake_error
 log = get_logger(__name__)
 
 ACCEPTED_PER_ITERATION_MAX: Final = 128
+# How long accepting pauses at the limit of connections, and when the process has run out of descriptors or memory.
 REST_S: Final = 0.05
 OUT_OF_DESCRIPTORS_REST_S: Final = 1.0
 KEEPALIVE_S: Final = 30

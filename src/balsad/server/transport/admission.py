@@ -33,7 +33,10 @@ HOLD_S: Final = 7.0
 
 
 class Lane:
-    """Requests that share a limit, and start in the order of their arrival."""
+    """Requests that share a limit, and start in the order of their arrival.
+
+    `is_indirect`: its requests make gRPC calls themselves, and are charged for `Admission.hold_s` at most.
+    """
 
     __slots__ = ("admission", "delayed", "is_indirect", "limit_bytes", "used_bytes")
 
@@ -67,6 +70,7 @@ class Ticket:
         budget.limit_log.exceeded(Limit.WAITING_REQUESTS, lane.limit_bytes)
 
     def admit(self, start: Callable[[], None]) -> None:
+        """Charge the request to its lane, and start it."""
         self.lane.used_bytes += self.size
         if self.lane.is_indirect:
             self.lane.admission.release_later(self)
@@ -80,6 +84,7 @@ class Ticket:
             self.lane.admission.release_later(self)
 
     def release(self) -> None:
+        """Leave the lane, whether the request is delayed or has started. A second call does nothing."""
         if self._is_released:
             return
         self._is_released = True
@@ -100,12 +105,13 @@ class Admission:
         self.budget = budget
         self.hold_s = HOLD_S
         self.expiries: dict[Ticket, float] = {}
+        """When indirect and cancelled requests are released, if they have not ended by then."""
         self._limit_bytes = limit_bytes
         self._lanes: list[Lane] = []
-        self.large = self._add_lane(limit_bytes, False)
+        self.large = self._add_lane(limit_bytes, is_indirect=False)
         # JSON and forms are in memory several times while they are converted.
-        self.large_indirect = self._add_lane(limit_bytes // 4, True)
-        self._large_http = self._add_lane(limit_bytes // 4, True)
+        self.large_indirect = self._add_lane(limit_bytes // 4, is_indirect=True)
+        self._large_http = self._add_lane(limit_bytes // 4, is_indirect=True)
         self._small: dict[str, Lane] = {}
         self.classify_http: Callable[[HttpRequest], str] | None = None
         """Names the lane of a small HTTP request; without it they share one."""
@@ -134,7 +140,7 @@ class Admission:
         if request.method == "GET" and "?" not in request.target:
             return None
         kind = "" if self.classify_http is None else self.classify_http(request)
-        request.small_ticket = Ticket(self.small_lane(f"HTTP {kind}", True), size + REQUEST_OVERHEAD)
+        request.small_ticket = Ticket(self.small_lane(f"HTTP {kind}", is_indirect=True), size + REQUEST_OVERHEAD)
         return request.small_ticket
 
     def release_later(self, ticket: Ticket) -> None:

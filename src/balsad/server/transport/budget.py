@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.1
 STALL_S: Final = 10.0
+"""A client has stalled if it neither reads its responses nor continues its request for this long."""
 URGENT_STALL_S: Final = 2.0
 """Replaces STALL_S while unsent responses alone exceed the whole budget."""
 
@@ -39,7 +40,9 @@ class ClientBudget:
         self.waiting_senders: dict[Stream, None] = {}
         """Streams that continue when the congestion ends."""
         self._measure_at_bytes = limit_bytes // 2
+        """Held bytes, without partial requests, above which all connections are measured again."""
         self._progress: dict[ChargedConnection, tuple[int, float]] = {}
+        """For each connection with unread responses: its `sent_bytes`, and since when they have not changed."""
         self._is_polling = False
         self._is_awake = False
         self.admission = Admission(self, limit_bytes // 4)
@@ -77,7 +80,10 @@ class ClientBudget:
         return cast("list[ChargedConnection]", holders)
 
     def _measure(self, holders: list[ChargedConnection]) -> int:
-        """Update `is_congested`; returns the bytes of unsent responses."""
+        """Update `is_congested`; returns the bytes of unsent responses.
+
+        If headers exceed half of the budget, this first closes the connections that hold the most of them.
+        """
         share = self.limit_bytes // 2
         # Headers have no flow control, and stay as long as their requests.
         headers = sum([connection.header_bytes for connection in holders])
@@ -92,6 +98,7 @@ class ClientBudget:
         return unsent
 
     def _close_stalled_readers(self, holders: list[ChargedConnection], unsent: int, now: float) -> None:
+        """Close connections that do not read, the largest first, until unsent responses fit half of the budget."""
         stall_s = URGENT_STALL_S if unsent > self.limit_bytes else STALL_S
         before, self._progress = self._progress, {}
         for connection in holders:
@@ -108,6 +115,7 @@ class ClientBudget:
                 self.close(connection, Limit.UNSENT_RESPONSES)
 
     def _close_stalled_senders(self, holders: list[ChargedConnection], now: float) -> None:
+        """Close connections that stopped within a request, until partial requests fit a quarter of the budget."""
         for connection in holders:
             if self.intake.partial_bytes <= self.limit_bytes // 4:
                 return
@@ -145,7 +153,8 @@ class ClientBudget:
         now = self.now()
         if self.admission.poll(now):
             self.keep_polling()
-        if not self.intake.is_tight and self._measure_at_bytes == self.limit_bytes // 2 and not self.waiting_senders:
+        responses_are_low = self._measure_at_bytes == self.limit_bytes // 2
+        if not self.intake.is_tight and responses_are_low and not self.waiting_senders:
             return
         self.keep_polling()
         holders = self._holders()

@@ -1,4 +1,4 @@
-"""One gRPC call: messages in, messages and a status out."""
+"""One gRPC call on an HTTP/2 stream, between its connection and its handler in `api`, "the application" below."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def _priority_kind(method: Method, message: bytes) -> str:
 
 
 class Call(Stream):
-    """A gRPC call, as its handler uses it."""
+    """A call. The connection calls the `on_` methods; `respond`, `finish`, `end_pieces` or `fail` end it."""
 
     deadline: float | None = None
     """The client's timeout in seconds, at the start of the call."""
@@ -88,7 +88,7 @@ class Call(Stream):
     """Whether the call was passed to the application, and counted as started."""
     chunks: bytearray | None = None
     """The received part of an incomplete message. In one buffer: a list of tiny pieces would take much more memory."""
-    chunk_need: int = 0
+    chunk_need: int = 0  # the size of that message with its head, or of the head alone while that is incomplete
     read_at: float
     """The time at which a unary call was read, by the event loop's clock."""
     message: bytes | None
@@ -103,10 +103,10 @@ class Call(Stream):
     """The name of the user, set by the application."""
     prepared: Any
     """The result of the method's `fast`, if that was not a response."""
-    lane: Lane | None
+    lane: Lane | None  # the admission lane of a call that started at once; a delayed one has a `ticket` instead
     charge: int
     """The bytes charged to `lane` by a call that has no ticket."""
-    retained_bytes: int = 0
+    retained_bytes: int = 0  # see `retain`
     streamed_bytes: int = 0
     """The size of a response that is sent in pieces, or of the messages of a RangeStream."""
     omitted: tuple[int, list[int]] | None = None
@@ -176,6 +176,7 @@ class Call(Stream):
             self.send(message)
             self._complete(0, "", message)
             return
+        # The usual case: the whole response fits one frame and both windows. This does the work of `_end` in one step.
         connection.send_window -= size
         stream_id = self.stream_id
         connection.out.append(whole_response(stream_id, message))
@@ -185,7 +186,7 @@ class Call(Stream):
         method.bytes_out += size - MESSAGE_HEAD_SIZE
         self._sample(method, size - MESSAGE_HEAD_SIZE)
         if self.began:
-            self._observe(method, False)
+            self._observe(method, failed=False)
         if self.asked is not None and method.on_end is not None:
             method.on_end(self, 0, "", message)
         if self.on_cancel is not None:

@@ -1,5 +1,7 @@
 """Decoding of HPACK, and encoding of literals.
 
+HPACK is the compression of HTTP/2 header blocks. Its dynamic table makes a block depend on the earlier ones.
+
 Clients follow our table size of 0 as soon as they have our settings. Without a dynamic table equal bytes always decode
 to equal fields, so results are cached by the block's bytes. Earlier blocks are decoded with the connection's table.
 
@@ -113,10 +115,10 @@ def decode_block(block: bytes, list_size_max: int, table: HeaderTable | None) ->
     fields: list[Field] = []
     while pos < size:
         byte = block[pos]
-        if byte & 0x80:
+        if byte & 0x80:  # an indexed field
             index, pos = read_integer(block, pos, 127)
             field = _indexed_field(index, table)
-        elif byte & 0xE0 == 0x20:
+        elif byte & 0xE0 == 0x20:  # a new size of the dynamic table
             new_size, pos = read_integer(block, pos, 31)
             if new_size > (0 if table is None else HeaderTable.DEFAULT_SIZE):
                 raise HeaderBlockError("header table grown beyond what was allowed")
@@ -125,15 +127,16 @@ def decode_block(block: bytes, list_size_max: int, table: HeaderTable | None) ->
             if table is not None:
                 table.maxsize = new_size
             continue
-        else:
-            index, pos = read_integer(block, pos, 63 if byte & 0x40 else 15)
+        else:  # a literal field
+            adds_to_table = byte & 0x40 != 0
+            index, pos = read_integer(block, pos, 63 if adds_to_table else 15)
             if index == 0:
                 name, pos = read_string(block, pos)
             else:
                 name = _indexed_field(index, table)[0]
             value, pos = read_string(block, pos)
             field = (name, value)
-            if byte & 0x40 and table is not None:
+            if adds_to_table and table is not None:
                 table.add(name, value)
         remaining -= len(field[0]) + len(field[1]) + FIELD_OVERHEAD
         if remaining < 0:
@@ -183,6 +186,7 @@ def is_timeout_field(block: bytes, pos: int, list_size_max: int) -> bool:
     """Whether the offset from `find_timeout` is really a grpc-timeout field."""
     plain = block.startswith(_TIMEOUT_PLAIN, pos - len(_TIMEOUT_PLAIN))
     start = pos - len(_TIMEOUT_PLAIN if plain else _TIMEOUT_HUFFMAN) - 1
+    # The first byte of a literal field with a new name: not indexed, never indexed, or added to the table.
     if start < 0 or block[start] not in (0x00, 0x10, 0x40):
         return False
     try:

@@ -71,39 +71,38 @@ class Http1Connection:
         Over TLS, and where HTTP/2 is passed on, all other connections go to Go's HTTP server.
         """
         self.state = READING_HEAD
-        self.buffered = b""
-        self.searched = 0
-        self.line_seen = False
+        self.buffered = b""  # input that is not parsed yet
+        self.searched = 0  # bytes of `buffered` that do not have the end of the head
+        self.line_seen = False  # whether the request line is complete and checked
         self.chunked: ChunkedBody | None = None
         self.body = bytearray()
         self.body_left = 0
         self.request: HttpRequest | None = None
-        self.reader: BodyReader | None = None
-        self.may_open_body = False
+        self.reader: BodyReader | None = None  # gets the body's pieces in place of `body`
+        self.may_open_body = False  # whether the handler takes this request before its body is complete
         self.open_body: OpenBody | None = None
-        self.discard_left = 0
-        self.answer: Http1Response | None = None
+        self.discard_left = 0  # bytes that are still dropped while LINGERING
+        self.answer: Http1Response | None = None  # the responder of the present request
         self.websocket: WebSocket | None = None
-        self.framed_bytes = 0
-        self.out: list[bytes] = []
-        self.is_dirty = False
-        self.in_batch = False
-        self.served = 0
+        self.framed_bytes = 0  # see `count_framed`
+        self.out: list[bytes] = []  # output for the next `flush`
+        self.is_dirty = False  # whether the server will call `flush` at the end of this iteration
+        self.in_batch = False  # whether `_advance` is running, which ends with a flush
+        self.served = 0  # requests in this run of `_advance`
         self.is_waiting = False
         """Whether received requests wait for the next loop iteration."""
-        self.paused = False
-        self.queued: list[bytes] = []
+        self.paused = False  # whether the socket is full
+        self.queued: list[bytes] = []  # output that waits while `paused`
         self.queued_bytes = 0
         self.head_bytes = 0
         """Size of the present request's head, which stays in memory until the response is complete."""
         self.overhead_bytes = 0
         """Bytes charged to the budget for the head, unparsed input and the event loop's write buffer."""
-        self.draining = False
-        self.closing = False
-        self.timer_tick = 0
+        self.draining = False  # whether the server is shutting down
+        self.closing = False  # whether the client has ended its side, and only waits for the response
+        self.timer_tick = 0  # identifies the armed timer; 0 if there is none
         self.intake = server.budget.intake
-        self.awaits_server = False
-        """Whether the intake has throttled it."""
+        self.awaits_server = False  # whether the intake has throttled it
         self.last_read_at = 0.0
         self.written_bytes = self.written_at_timer = 0
 
@@ -260,7 +259,7 @@ class Http1Connection:
         return self.state != READING_BODY and not self.draining
 
     def answered(self, keep: bool) -> None:
-        """Record that the response is complete."""
+        """Record that the response is complete. `keep`: the connection may serve another request."""
         self.answer = None
         self.request = None
         self.head_bytes = 0

@@ -192,6 +192,7 @@ def _strip_origin(target: str) -> str:
 
 
 def _frame_body(head: RequestHead, lengths: list[str], encodings: list[str]) -> None:
+    """Set the body's length or chunked encoding from the values of Content-Length and Transfer-Encoding."""
     if encodings:
         if len(encodings) > 1 or encodings[0].lower() != "chunked":
             raise BadRequestError("501 Not Implemented", body="Unsupported transfer encoding")
@@ -210,19 +211,24 @@ _SIZES: Final[dict[bytes, int]] = {}
 _SIZES_MAX: Final = 4096
 _SHORT_LINE_MAX: Final = 3
 
+# Values of `ChunkedBody.left` between the data of chunks: what comes next.
+_AT_CHUNK_END: Final = 0
+_AT_SIZE_LINE: Final = -1
+_AT_TRAILERS: Final = -2
+
 
 class ChunkedBody:
-    """Decodes a chunked body piece by piece."""
+    """Decodes a chunked body piece by piece. The caller takes the decoded bytes out of `parts`."""
 
     def __init__(self, size_max: int) -> None:
         self.size_max = size_max
         self.parts: list[bytes] = []
         self.size = 0
-        self.left = -1  # bytes of the current chunk; next is, for -1 a size line, -2 the trailers, 0 a chunk's line end
+        self.left = _AT_SIZE_LINE  # if positive, the bytes still to come of the current chunk
 
     def feed(self, data: bytes, pos: int) -> tuple[bool, int]:
         """Decode more data; returns whether the body is complete, and the used length. Raises BadRequestError."""
-        while self.left == -1:
+        while self.left == _AT_SIZE_LINE:
             # A whole chunk with a cached size line.
             stop = data.find(b"\r\n", pos, pos + _SHORT_LINE_MAX + 2)
             size = _SIZES.get(data[pos:stop], 0) if stop > 0 else 0
@@ -249,11 +255,11 @@ class ChunkedBody:
                 return False, pos
             line = data[pos:stop].removesuffix(b"\r")
             pos = stop + 1
-            if self.left == 0:
+            if self.left == _AT_CHUNK_END:
                 if line:
                     raise BadRequestError("400 Bad Request")
-                self.left = -1
-            elif self.left == -2:
+                self.left = _AT_SIZE_LINE
+            elif self.left == _AT_TRAILERS:
                 if not line:
                     return True, pos
             else:
@@ -267,7 +273,7 @@ class ChunkedBody:
                 if self.size > self.size_max:
                     raise TooLargeError("413 Request Entity Too Large", "a body", self.size_max)
                 if self.left == 0:
-                    self.left = -2
+                    self.left = _AT_TRAILERS
 
 
 def head_end(data: bytes, start: int) -> int:

@@ -31,7 +31,7 @@ def reason(status: int) -> str:
 
 
 class DiscardedBody:
-    """The `BodyReader` of a request that has its response already. It is sent after the body, or much of it."""
+    """Drops the body of a request whose response is ready; calls `respond` at its end, or after DISCARD_BYTES_MAX."""
 
     def __init__(self, respond: Callable[[], None]) -> None:
         self._respond: Callable[[], None] | None = respond
@@ -58,10 +58,12 @@ class Http1Response:
         self.connection = connection
         self.is_head = head.method == "HEAD"
         self.is_old = head.version == "HTTP/1.0"
+        """Whether the client speaks HTTP/1.0, which has no chunks."""
         self.keep_alive = head.keep_alive and not connection.draining
         self.closed = False
         self.started = False
         self.is_endless = False
+        """Whether the response is a stream that does not end by itself, so that a shutdown does not wait for it."""
         self.lost_by = ""
         """The reason why the connection was lost."""
         self.on_close: Callable[[], None] | None = None
@@ -113,7 +115,7 @@ class Http1Response:
     def _respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         self.keep_alive = self.keep_alive and self.connection.may_keep()
         bodiless = not has_body(status)
-        head = self._head(status, headers, None if bodiless else body, False)
+        head = self._head(status, headers, None if bodiless else body, chunked=False)
         self.connection.send(head if self.is_head or bodiless else head + body)
         self._finish()
 
@@ -126,7 +128,7 @@ class Http1Response:
         if self.is_old:
             # HTTP/1.0 has no chunks: the response ends with the connection.
             self.keep_alive = False
-        self.connection.send(self._head(status, headers, None, not self.is_old))
+        self.connection.send(self._head(status, headers, None, chunked=not self.is_old))
 
     def write(self, chunk: bytes) -> None:
         if self.closed or not chunk or self.is_head:

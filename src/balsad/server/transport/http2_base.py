@@ -1,4 +1,6 @@
-"""Base of HTTP/2 connections: output, queues, budgets, timers, close.
+"""Base of a server's HTTP/2 connection: output, queues, budgets, timers, close.
+
+`Http2Control` adds the control frames to it, and `Http2Connection` the parser and the requests.
 
 preface ──> first SETTINGS ──> open ──(drain)──> draining ──(last stream ends)──> closed
                                 └──(protocol error, flood, stall)──> closed
@@ -158,12 +160,12 @@ class Http2Base:
         self.out_is_large = False
         """Whether `out` has pieces that are too large to copy."""
         self.plain_sink = sink if isinstance(sink, PlainSink) else None
-        self.is_dirty = False
-        self.in_batch = False
+        self.is_dirty = False  # whether a `flush` is due or running
+        self.in_batch = False  # whether received frames are being processed
         self.is_waiting = False
         """Whether received frames wait for the next loop iteration."""
-        self.stride = CLOCK_CHECK_FRAMES_MIN
-        self.paused = False
+        self.stride = CLOCK_CHECK_FRAMES_MIN  # frames between two checks of the time slice
+        self.paused = False  # whether the socket is full
         self.streams: dict[int, Stream] = {}
         # Streams with bytes to send: with an open window, and without.
         self.waiting: dict[int, Stream] = {}
@@ -187,18 +189,18 @@ class Http2Base:
         self.last_stream_id_before_read = 0
         self.is_stateless = False
         """Whether the client uses no dynamic header table: then equal blocks have equal fields."""
-        # Made with the first block that needs it.
-        self.header_table: HeaderTable | None = None
-        self.fast_lane = False
+        self.header_table: HeaderTable | None = None  # made with the first block that needs it
+        self.fast_lane = False  # whether a HEADERS frame may be looked up in the server's cache at once
+        # The header block that is being received. `block_stream_id` is 0 unless a CONTINUATION frame must follow.
         self.block_parts: list[bytes] = []
         self.block_bytes = 0
         self.block_stream_id = 0
         self.block_flags = 0
-        self.block_timeout_s = -1.0
-        self.nuisance_left = float(server.limits.nuisance_burst)
+        self.block_timeout_s = -1.0  # negative without a grpc-timeout
+        self.nuisance_left = float(server.limits.nuisance_burst)  # the token bucket of `_count_nuisance`
         self.nuisance_at = self.clock()
-        self.reset_ping_strikes = False
-        self.ping_strikes = 0
+        self.reset_ping_strikes = False  # set when a response is sent, as in grpc-go
+        self.ping_strikes = 0  # pings that came too early
         self.last_ping_at = -IDLE_PING_INTERVAL_S
         self.last_read_at = 0.0
         self.ping_sent_at = 0.0
@@ -207,21 +209,21 @@ class Http2Base:
         self.draining = False
         self.goaway_sent = False
         self.intake = server.budget.intake
-        self.is_backlogged = False
+        self.is_backlogged = False  # whether the client has so much to read that new calls are deferred
         self.deferred: dict[Call, None] = {}
         """Calls that start when the client has read its backlog of responses."""
         self.passing: dict[str, list[int]] = {}
         """Stream ids of the calls that started despite the backlog, by kind. Ended ones are removed lazily."""
         self.starved: dict[Stream, None] = {}
         """Streams that wait for the window for a large message."""
-        self.is_narrow = False
-        self.is_throttled = False
+        self.is_narrow = False  # whether the intake has shrunk the receive windows of the streams
+        self.is_throttled = False  # whether the intake has stopped reading
         self.is_loopback: bool = getattr(sink, "is_loopback", False)
         """Whether its calls serve requests that were admitted already; the intake must not delay those."""
         self.is_inner: bool = getattr(sink, "is_inner", False)
         self._is_pump_due = False
-        self.pumped_bytes = 0
-        self.resets = 0
+        self.pumped_bytes = 0  # total that was moved from the streams' queues to `out`
+        self.resets = 0  # RST_STREAM frames of the client
 
     # Events of the event loop.
 
@@ -561,6 +563,7 @@ class Http2Base:
             self.recv_used = 0
 
     def _count_nuisance(self, cost: float = 1.0) -> None:
+        """Count a frame that causes work but serves no request. Raises: Http2Error if the client sends too many."""
         self.nuisance_left -= cost
         if self.nuisance_left >= 0:
             return

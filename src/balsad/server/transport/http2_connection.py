@@ -123,6 +123,16 @@ class Http2Connection(Http2Control):
         return len(data) >= 9 + min(int.from_bytes(data[:3], "big"), FRAME_SIZE_MAX)
 
     def _process(self, data: bytes) -> None:
+        """Handle the complete frames in the input, until the socket is full or the time slice is used up.
+
+        Unary requests are handled in this loop, because a function call for each would be measurable:
+
+            cached HEADERS, then the whole message   responded to by `Method.fast`, or submitted as a Call
+            cached HEADERS alone                     opens a Call
+            DATA with the whole message of a Call    passed to that Call
+
+        All other frames go to `_on_frame`. A frame's head has 9 bytes, and a gRPC message's head 5.
+        """
         if self.buffered:
             data = self.buffered + data
             self.buffered = b""
@@ -140,19 +150,20 @@ class Http2Connection(Http2Control):
         # Bytes of fast requests, subtracted from the connection's window at the end.
         received = 0
         started = server.stopwatch()
-        left = self.stride
+        frames_until_check = self.stride
         while end - pos >= 9:
             if self.paused or len(out) > OUT_PIECES_MAX or self.queued_bytes > QUEUED_IN_READ_MAX:
                 self.flush()
                 if self.paused or self.state == CLOSED:
                     break
-            left -= 1
-            if left < 0:
+            frames_until_check -= 1
+            if frames_until_check < 0:
                 if server.stopwatch() - started > server.turn_s:
                     self._yield_to_loop()
                     break
-                left = self.stride = min(2 * self.stride, CLOCK_CHECK_FRAMES_MAX)
+                frames_until_check = self.stride = min(2 * self.stride, CLOCK_CHECK_FRAMES_MAX)
             word, flags, stream_id = unpack_frame_head(data, pos)
+            # `word` is the payload's length << 8 | the frame's type.
             start = pos + 9
             stop = start + (word >> 8)
             if stop > end:
@@ -345,6 +356,7 @@ class Http2Connection(Http2Control):
             self._on_block(stream_id, block)
 
     def _on_block(self, stream_id: int, block: bytes) -> None:
+        """Handle a complete header block: get its Headers from the cache or by decoding, and open its stream."""
         server = self.server
         timeout_s = -1.0
         headers: Headers | None = None
@@ -412,6 +424,7 @@ class Http2Connection(Http2Control):
         self.fast_lane = not self.draining
 
     def _open_stream(self, stream_id: int, headers: Headers, timeout_s: float, end_stream: bool) -> None:
+        """Begin or refuse a call or an HTTP exchange. `timeout_s` is negative if the client has set none."""
         if self.draining and self.goaway_sent:
             return
         if len(self.streams) >= self.streams_limit:
@@ -538,7 +551,8 @@ class Http2Connection(Http2Control):
             stream.refill_narrow_window()
 
     def _respond_slowly(self, stream_id: int, headers: Headers, message: bytes, response: bytes) -> None:
-        call = Call(self, stream_id, headers, True, self.last_read_at, message)
+        """Send a response of `Method.fast` that does not fit one frame or the window, through a Call."""
+        call = Call(self, stream_id, headers, recv_closed=True, read_at=self.last_read_at, message=message)
         self.streams[stream_id] = call
         method = headers.unary
         assert method is not None

@@ -30,10 +30,14 @@ RESERVATION_S: Final = 1.0
 TURN_S: Final = 10.0
 """How long the other throttled connections wait for the one that is read to complete a request."""
 SILENCE_S: Final = 0.5
+"""The connection that is read loses its turn if it sends nothing for this long."""
 CLOSING_SILENCE_S: Final = 2.0
+"""While incomplete requests alone exceed the budget, it is closed after this much silence instead."""
 
 
 class Intake:
+    """Counts the bytes of incomplete (partial) and delayed requests, and decides which connections may send more."""
+
     def __init__(self, budget: ClientBudget, limit_bytes: int) -> None:
         self.partial_bytes = 0
         self.delayed_bytes = 0
@@ -41,13 +45,18 @@ class Intake:
         self.is_tight = False
         """Whether connections must report their reads to `after_read`."""
         self.narrowed: OrderedDict[Http2Base, None] = OrderedDict()
+        """Connections whose stream windows are shrunk, in the order in which they are granted larger ones."""
         self._budget = budget
         self._limit_bytes = limit_bytes
         self._reservations: dict[Stream, tuple[int, float]] = {}
+        """The size of each granted window, and until when space is kept for it."""
         self._reserved_bytes = 0
         self._added: dict[ChargedConnection, int] = {}
+        """Bytes that each connection has added while the intake was full."""
         self._throttled: dict[ChargedConnection, None] = {}
+        """Connections that are not read."""
         self._favored: ChargedConnection | None = None
+        """The one connection that is read, although the intake is full, so that it can complete a request."""
         self._favored_at = 0.0
 
     def count_partial(self, size: int) -> None:
@@ -151,6 +160,7 @@ class Intake:
                 self.narrowed.popitem()[0].widen_windows()
 
     def _check_favored(self, now: float) -> None:
+        """End the turn of the favored connection if it is silent or takes too long, unless the server holds it up."""
         connection = self._favored
         if connection is None:
             return

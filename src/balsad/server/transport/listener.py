@@ -84,7 +84,8 @@ class FirstBytes(asyncio.Protocol):
             server.http2_by(transport, data)
             return
         # Over TLS, plain HTTP requests may use HTTP/2, too.
-        if not (server.serves_grpc or self.tls is not None if is_http2 else server.serves_http):
+        serves_http2 = server.serves_grpc or self.tls is not None
+        if not (serves_http2 if is_http2 else server.serves_http):
             transport.abort()
             return
         kind = Http2Connection if is_http2 else Http1Connection
@@ -142,6 +143,7 @@ class FirstBytes(asyncio.Protocol):
         self.transport.abort()
 
     def _is_welcome(self) -> bool:
+        """Whether the client's certificate, if any, is allowed and not revoked. Sets `peer_name`."""
         if self.tls is None:
             return True
         certificate = self.transport.get_extra_info("peercert") or {}
@@ -159,6 +161,7 @@ class FirstBytes(asyncio.Protocol):
         return self.tls.allows_peer is None or self.tls.allows_peer(certificate)
 
     def _leave(self) -> None:
+        """Remove this object from the server's connections and timers."""
         self.server.connections.pop(self, None)
         if self.timer_tick:
             self.server.disarm(self, self.timer_tick)
@@ -178,7 +181,11 @@ class Listener:
         tls: ServerTls | None = None,
         also_tls: ServerTls | None = None,
     ) -> None:
-        """Takes `make_protocol` and `context`, or in their places `tls` and `also_tls` as `RpcServer.listen_bound`."""
+        """Accept clients on `bound`, with `tls`; on a plain listener, clients that start a handshake get `also_tls`.
+
+        `tls` and `also_tls` may be passed in the positions of `make_protocol` and `context`. A caller that passes a
+        protocol factory and an SSL context there sets up TLS itself.
+        """
         if isinstance(context, ServerTls):
             also_tls, context = context, None
         if make_protocol is None or isinstance(make_protocol, ServerTls):

@@ -153,7 +153,10 @@ class Method:
             self.factory = timed_factory
 
     def notify_ends(self, on_end: Callable[[Call, int, str, bytes], None]) -> None:
-        """Call `on_end`, too, at the end of calls that have `Call.asked`."""
+        """Add `on_end` as a listener for the end of tracked calls: those with `Call.asked` set.
+
+        Unlike `note_ends`, this does not itself track any call.
+        """
         before = self.on_end
         if before is None:
             self.on_end = on_end
@@ -202,6 +205,7 @@ class Headers:
         self.metadata = metadata
         self.fields = fields
         self.memo: Any = None
+        """For the application: what it has computed from these headers."""
         self.user: Any = None
         self.user_until = 0.0
         """For the application, like `memo`: the user of the token, and until when it is cached."""
@@ -214,9 +218,9 @@ class Headers:
         # A refusal before any handler; code 0 means none. For HTTP requests it is the HTTP status.
         self.refusal_code = 0
         self.refusal_text = ""
-        self.is_reset = False
-        self.is_no_grpc = False
-        self.is_http = False
+        self.is_reset = False  # the fields are malformed: the stream is reset
+        self.is_no_grpc = False  # not a valid gRPC request, on a connection that serves nothing else
+        self.is_http = False  # the response is plain HTTP, not gRPC
         self.is_gzip = False
 
 

@@ -100,6 +100,7 @@ class RpcServer:
         self.taking_turns = 0
         """Number of connections that have too much work for one loop iteration."""
         self.turn_s = TIME_SLICE_S_MAX
+        """The time slice of each connection in one iteration."""
         self.draining = False
         self.is_closed = False
         """Whether inner connections are refused, too."""
@@ -275,7 +276,7 @@ class RpcServer:
 
     def check_budget(self) -> None:
         """Let the budget react to a growth of `held_bytes`."""
-        # It does from half of its size on, and a member has at most four servers.
+        # The budget reacts from half of its limit on, and up to four servers share it: an eighth for each.
         if self.held_bytes > self.limits.held_bytes_max >> 3:
             self.budget.enforce()
 

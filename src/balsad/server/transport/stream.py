@@ -62,8 +62,11 @@ class Stream:
     on_drained: Callable[[], None] | None = None
     """Called when `pending_bytes` falls to 0."""
     ticket: Ticket | None = None
+    """The request's place in a lane of `admission`."""
     end_frames: bytes | None = None
+    """The last frames of the stream, while they wait behind `pending`."""
     timer_tick: int
+    """Identifies the timer of the deadline; 0 if there is none."""
 
     def __init__(self, connection: Http2Base, stream_id: int) -> None:
         self.connection = connection
@@ -173,7 +176,8 @@ class Stream:
             return 0
         if self.waits_for_budget():
             return 0
-        return max(PIECE_MIN, server.limits.behind_bytes - server.held_bytes >> 8)
+        free_bytes = server.limits.behind_bytes - server.held_bytes
+        return max(PIECE_MIN, free_bytes >> 8)
 
     def waits_for_budget(self) -> bool:
         """Whether all clients together have too much unread data; if so, `on_writable` is called when that ends."""

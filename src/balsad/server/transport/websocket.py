@@ -79,9 +79,9 @@ class WebSocket(Http1Response):
         self._protocol = Protocol(Side.SERVER, max_size=connection.limits.http_body_bytes_max, logger=_frame_log)
         self._received = bytearray()
         self._complete_bytes = 0  # of `_received`; the rest are fragments of a message
-        self._is_busy = False
+        self._is_busy = False  # whether the handler has got messages, and has not called `receive_more` yet
         self._ignores_data = False
-        self._is_in_message = False
+        self._is_in_message = False  # whether an outgoing message is incomplete
         self.close_code = CloseCode.NORMAL_CLOSURE
         """The code with which `end` closes the socket."""
         digest = hashlib.sha1((request.headers["sec-websocket-key"] + _KEY_SUFFIX).encode(), usedforsecurity=False)

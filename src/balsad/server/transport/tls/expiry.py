@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from balsad.server.observe.metrics import Metrics
     from balsad.server.transport.tls.server import ServerTls
 
+# DER tags.
 _VERSION: Final = 0xA0
 _UTC_TIME: Final = 0x17
 
@@ -85,10 +86,11 @@ def expiry_by_key(path: str) -> dict[bytes, int]:
 
 
 def _key_and_expiry(der: bytes) -> tuple[bytes, int]:
-    """Raises ValueError. Source: RFC 5280, 4.1."""
+    """The public key of a certificate, and its expiry in Unix time. Raises ValueError. Source: RFC 5280, 4.1."""
     start, end = enter(der, 0, len(der))
     start, end = enter(der, start, end)
-    _, _, _, validity, _, key, *_ = (content for tag, content in children(der[start:end]) if tag != _VERSION)
+    fields = (content for tag, content in children(der[start:end]) if tag != _VERSION)
+    _serial, _algorithm, _issuer, validity, _subject, key, *_ = fields
     _, (tag, time) = children(validity)
     if tag == _UTC_TIME:
         time = (b"19" if time >= b"50" else b"20") + time

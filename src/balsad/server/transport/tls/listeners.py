@@ -32,8 +32,10 @@ def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
         if not url.is_secure:
             _warn_of_plain(url, tls)
     urls = (
-        *(*config.listen_client_urls, *config.listen_client_http_urls),
-        *(*config.listen_metrics_urls, *config.listen_ui_urls),
+        *config.listen_client_urls,
+        *config.listen_client_http_urls,
+        *config.listen_metrics_urls,
+        *config.listen_ui_urls,
     )
     secure = [url for url in urls if url.is_secure]
     if tls.is_empty:

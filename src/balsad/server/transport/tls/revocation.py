@@ -28,6 +28,7 @@ _LIST_BYTES_MAX: Final = 256 << 20
 """The lists of large CAs have tens of megabytes."""
 _PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
 _TIMES: Final = (0x17, 0x18)
+"""The DER tags of UTCTime and GeneralizedTime."""
 
 
 class RevocationList:
@@ -74,7 +75,8 @@ def revoked_serials(data: bytes) -> frozenset[int]:
         serials: set[int] = set()
         for block in blocks or [data]:
             at = 0
-            while not at or block[at : at + 1] == b"0":
+            # A DER file may have several lists in a row. Each begins with the tag of a sequence.
+            while not at or block[at : at + 1] == bytes([SEQUENCE]):
                 at = _read_list(block, at, serials)
     except (DerError, binascii.Error) as error:
         raise ValueError(f"not a certificate revocation list: {error}") from error
