@@ -30,6 +30,12 @@ if TYPE_CHECKING:
 CREATED: Final = b"\x18\x01"
 CANCELED: Final = b"\x20\x01"
 
+# Its other fields that are encoded by hand.
+_HEADER_FIELD: Final = 1
+_WATCH_ID_TAG: Final = b"\x10"
+_COMPACT_REVISION_TAG: Final = b"\x28"
+_CANCEL_REASON_FIELD: Final = 6
+
 RECEIVERS_MOVED_MAX: Final = 5
 """A broadcast with this many watchers or more keeps its own watch."""
 
@@ -71,7 +77,8 @@ class Watcher:
     def respond(self, header: bytes, rest: bytes) -> None:
         """Send a response: header, watch id, and what follows it."""
         self.last_header = header
-        self.stream.send(bytes_field(1, header) + (b"\x10" + varint(self.id) if self.id else b"") + rest)
+        id_field = _WATCH_ID_TAG + varint(self.id) if self.id else b""
+        self.stream.send(bytes_field(_HEADER_FIELD, header) + id_field + rest)
 
 
 class _SharedResponse:
@@ -116,9 +123,10 @@ class Broadcast:
     def may_take(self, watcher: Watcher) -> bool:
         """Whether a watcher that joins now misses nothing."""
         upcoming, wanted = self.next_revision, watcher.next_revision
-        return upcoming == wanted or (
-            self.has_response and self.is_synced and upcoming > 0 and (not wanted or upcoming <= wanted)
-        )
+        if upcoming == wanted:
+            return True
+        is_current = self.has_response and self.is_synced and upcoming > 0
+        return is_current and (not wanted or upcoming <= wanted)
 
     def _on_response(self, response: Any) -> None:
         self.has_response = True
@@ -189,9 +197,9 @@ class Broadcast:
         header = response.header.SerializeToString()
         rest = (CREATED if response.created else b"") + CANCELED
         if response.compact_revision:
-            rest += b"\x28" + varint(response.compact_revision)
+            rest += _COMPACT_REVISION_TAG + varint(response.compact_revision)
         elif response.cancel_reason:
-            rest += bytes_field(6, response.cancel_reason.encode())
+            rest += bytes_field(_CANCEL_REASON_FIELD, response.cancel_reason.encode())
         for watcher in list(self.receivers):
             self._ranges.remove(watcher)
             watcher.stream.forget(watcher)

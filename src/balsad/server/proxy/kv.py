@@ -1,5 +1,9 @@
 """KV of the proxy: keys in its namespace, and a cache for serializable ranges.
 
+Each handler gets the request both encoded (`message`) and decoded. It adds the namespace prefix (`Namespace.enter`),
+and forwards the message with a `done` function. That gets the member's successful response, removes the prefix
+(`Namespace.leave`), updates the cache, and returns the response for the client.
+
 Source: etcd server/proxy/grpcproxy/kv.go.
 """
 
@@ -77,18 +81,18 @@ class KvProxy:
         was_serializable = request.serializable
         # The response to a linearizable range also serves later serializable ones, so both have one cache key.
         request.serializable = True
-        question = _token(call), request.SerializeToString(deterministic=True)
+        cache_key = _token(call), request.SerializeToString(deterministic=True)
         key, stop, revision = request.key, request.range_end, request.revision
         metrics = self._metrics
         if was_serializable:
             try:
-                known = self._cache.get(question, revision)
+                cached = self._cache.get(cache_key, revision)
             except CompactedError:
                 metrics.proxy_cache_hits.inc()
                 raise
-            if known is not None and not (self._is_ordered and _revision(known) < self._returned_revision):
+            if cached is not None and not (self._is_ordered and _revision(cached) < self._returned_revision):
                 metrics.proxy_cache_hits.inc()
-                call.respond(known)
+                call.respond(cached)
                 return
             metrics.proxy_cache_misses.inc()
         namespace = self._namespace
@@ -102,7 +106,7 @@ class KvProxy:
                 response = rpc_pb2.RangeResponse.FromString(reply)
                 namespace.leave(response.kvs)
                 reply = response.SerializeToString()
-            self._cache.add(question, key, stop, revision, reply)
+            self._cache.add(cache_key, key, stop, revision, reply)
             self._count()
             return reply
 
@@ -175,20 +179,21 @@ class KvProxy:
             if kind == "request_put":
                 self._cache.invalidate(operation.request_put.key, b"")
             elif kind == "request_delete_range":
-                gone = operation.request_delete_range
-                self._cache.invalidate(gone.key, gone.range_end)
+                delete_request = operation.request_delete_range
+                self._cache.invalidate(delete_request.key, delete_request.range_end)
             elif kind == "request_range":
                 range_request = rpc_pb2.RangeRequest()
                 range_request.CopyFrom(operation.request_range)
                 range_request.serializable = True
-                question = token, range_request.SerializeToString(deterministic=True)
+                cache_key = token, range_request.SerializeToString(deterministic=True)
                 encoded = response.response_range.SerializeToString()
-                self._cache.add(question, range_request.key, range_request.range_end, range_request.revision, encoded)
+                self._cache.add(cache_key, range_request.key, range_request.range_end, range_request.revision, encoded)
             elif kind == "request_txn":
-                inner, encoded = operation.request_txn, response.response_txn
+                inner, inner_response = operation.request_txn, response.response_txn
                 for compare in inner.compare:
                     self._cache.invalidate(compare.key, compare.range_end)
-                self._learn(token, inner.success if encoded.succeeded else inner.failure, encoded.responses)
+                branch = inner.success if inner_response.succeeded else inner.failure
+                self._learn(token, branch, inner_response.responses)
 
     def _compact(self, call: Call, message: bytes, request: rpc_pb2.CompactionRequest) -> None:
         def done(response: bytes) -> bytes:
@@ -249,6 +254,7 @@ class KvProxy:
         self._count()
 
     def _count(self) -> None:
+        """Update the metric of cached responses."""
         self._metrics.proxy_cache_keys.set(len(self._cache))
 
 

@@ -31,7 +31,7 @@ class LeasedKey:
         self.body: bytes | None = None
         """The response to a read, without its header."""
         self.revision = 0
-        """At which it was read."""
+        """The revision at which `body` was read."""
         self.changes = 0
         """Number of possible changes: a response that was requested before the last one may be outdated."""
 
@@ -44,6 +44,7 @@ class LeasedKeys:
         """Single keys of the writes in progress, with the number of writes of each."""
         self._written_ranges: Counter[Range] = Counter()
         self._resting: OrderedDict[bytes, float] = OrderedDict()
+        """Keys that are not leased again before the given time."""
 
     def __len__(self) -> int:
         return len(self._leased)
@@ -128,13 +129,15 @@ class LeasedKeys:
         for key in self.inside(key_range):
             self._forget(self._leased[key])
 
-    def inside(self, one: Range) -> list[bytes]:
+    def inside(self, key_range: Range) -> list[bytes]:
         """The leased keys of a range."""
-        if one[1]:
-            return [key for key in self._leased if _has(one, key)]
-        return [one[0]] if one[0] in self._leased else []
+        first, end = key_range
+        if end:
+            return [key for key in self._leased if _has(key_range, key)]
+        return [first] if first in self._leased else []
 
     def _forget(self, leased: LeasedKey) -> None:
+        """Drop the value of a key, which stays leased."""
         leased.changes += 1
         if leased.body is not None:
             self._bytes -= len(leased.body)

@@ -92,10 +92,10 @@ class Leasing:
         if path == _RANGE:
             self._read(call, message, done)
             return
-        kind = _WRITES.get(path)
-        if kind is not None:
-            request: Any = kind[0].FromString(message)
-            operation = rpc_pb2.RequestOp(**{kind[1]: request})
+        if path in _WRITES:
+            request_class, operation_field = _WRITES[path]
+            request: Any = request_class.FromString(message)
+            operation = rpc_pb2.RequestOp(**{operation_field: request})
             write = Write(call, operation, self._leasing_range)
             if write.ranges:
                 self._keys.begin_write(write.ranges)
@@ -131,6 +131,7 @@ class Leasing:
         self._ask_member(call, message, on_response)
 
     def _may_respond(self, call: Call, key: bytes) -> bool:
+        """Whether the proxy may serve this read itself."""
         return (
             self._session.is_valid
             and not call.headers.metadata.get(b"token")
@@ -181,6 +182,7 @@ class Leasing:
         self._upstream.ask(TXN, metadata_of(call), acquire(key, leasing_key, lease_id), on_response)
 
     def _lease(self, key: bytes, created: int, read: rpc_pb2.RangeResponse) -> None:
+        """Begin to serve a key whose leasing key was created at revision `created`, and watch it for direct writes."""
         leased = self._keys.add(key, created)
         self._keep(key, leased, 0, read)
 
@@ -279,6 +281,7 @@ class Leasing:
     # Events of leasing keys.
 
     def _on_event(self, event: Event) -> None:
+        """React to the deletion of a leasing key, or to a request (REVOKE) that its owner release it."""
         pair = event.kv
         if event.type == event.DELETE:
             released = self._released.pop(pair.key, None)
@@ -290,7 +293,8 @@ class Leasing:
         if key in self._acquired:
             self._acquired[key] = pair.mod_revision
         created = self._created(key)
-        if 0 < created < pair.mod_revision:
+        is_about_own_key = 0 < created < pair.mod_revision
+        if is_about_own_key:
             if event.type == event.DELETE:
                 self._session.doubt()
             self._keys.rest(key, self._now())

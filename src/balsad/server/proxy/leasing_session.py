@@ -23,9 +23,12 @@ from balsad.server.transport.task_set import TaskSet
 TTL_S: Final = 60
 """The time for which other proxies wait for the keys of one that was killed."""
 ASK_S: Final = 5.0
+"""Timeout of a request to a member."""
 RETRY_S: Final = 1.0
 REFUSED_S: Final = 10.0
+"""Pause before the next attempt after members have refused the proxy, which has no user."""
 CLOSE_S: Final = 2.0
+"""Timeout for revoking the lease."""
 _REFUSALS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 _log = get_logger(__name__)
 

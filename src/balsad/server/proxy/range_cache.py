@@ -21,7 +21,7 @@ BYTES_MAX: Final = 64 << 20
 ENTRY_BYTES_MAX: Final = 1 << 20
 
 Question = tuple[bytes, bytes]
-"""Token and request."""
+"""The key of the cache: the client's token, and the encoded RangeRequest."""
 
 
 class _CacheEntry(NamedTuple):
@@ -29,6 +29,7 @@ class _CacheEntry(NamedTuple):
     key: bytes
     end: bytes
     is_present: bool
+    """Whether the request is for the current revision, so that a write to its range invalidates it."""
     size: int
 
 

@@ -138,6 +138,7 @@ class Director:
             _log.info("endpoints found", extra={"endpoints": [str(endpoint.url) for endpoint in endpoints]})
 
     def _keep(self, peer_urls: list[str]) -> None:
+        """Store the peer URLs in the cluster file, and use them from now on if that succeeds."""
         fields: dict[str, Any] = {"from": self._peer_urls, "to": peer_urls}
         try:
             self._file.write(peer_urls)
