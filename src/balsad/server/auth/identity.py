@@ -18,6 +18,7 @@ class Identity:
     """Name and revision, encoded for the header of an entry."""
 
     def __post_init__(self) -> None:
+        # The fields `username` (2) and `auth_revision` (3) of a RequestHeader.
         name = bytes_field(2, self.username.encode("utf-8", "surrogateescape")) if self.username else b""
         revision = b"\x18" + uvarint(self.revision) if self.revision else b""
         object.__setattr__(self, "fields", name + revision)

@@ -146,7 +146,9 @@ def _is_current(claims: dict[str, Any], unix_now: float) -> bool:
         value = claims.get(name)
         if not _is_number(value):
             continue
-        if now > value if name == "exp" else now < value:
+        # `exp` is the end of the validity; `iat` (issued at) and `nbf` (not before) are its start.
+        is_outside = now > value if name == "exp" else now < value
+        if is_outside:
             return False
     return True
 

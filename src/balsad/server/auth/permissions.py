@@ -72,7 +72,8 @@ class _Ranges:
                 # Such a range cannot be granted, but a stored role may have one.
                 continue
             stop = b"" if end == OPEN_END else end or key + b"\0"
-            if not self._starts or b"" != self._stops[-1] < key:
+            starts_new_range = not self._starts or (self._stops[-1] != b"" and self._stops[-1] < key)
+            if starts_new_range:
                 self._starts.append(key)
                 self._stops.append(stop)
             elif self._stops[-1] and (not stop or stop > self._stops[-1]):
@@ -81,6 +82,7 @@ class _Ranges:
     def hold(self, key: bytes, end: bytes) -> bool:
         """Whether the whole range is within one of these ranges."""
         if end and end < key and end != OPEN_END:
+            # A reversed range, for which etcd's answer depends on its tree: see `reversed_ranges`.
             if self._tree is None:
                 self._tree = GrantTree(self._granted, self._orders_by_end)
             return self._tree.allows(key, end)

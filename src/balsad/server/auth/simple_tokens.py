@@ -37,7 +37,8 @@ class SimpleTokens:
     def __init__(self, ttl_s: float = TTL_S_DEFAULT) -> None:
         self._ttl_s = (ttl_s if ttl_s > 0 else TTL_S_DEFAULT) + RESOLUTION_S
         self._is_enabled = False
-        # In order of expiry: all have the same TTL, and a used one moves to the end.
+        # The user and the expiry of each token. In order of expiry: all have the same TTL, and a used one moves
+        # to the end.
         self._held: OrderedDict[str, tuple[str, float]] = OrderedDict()
 
     def __len__(self) -> int:
@@ -74,9 +75,10 @@ class SimpleTokens:
         held = self._held.get(token)
         if held is None or _index(token) is None:
             return None
-        self._held[token] = (held[0], now + self._ttl_s)
+        username, _ = held
+        self._held[token] = (username, now + self._ttl_s)
         self._held.move_to_end(token)
-        return Identity(held[0], revision)
+        return Identity(username, revision)
 
     def _expire(self, now: float) -> None:
         held = self._held

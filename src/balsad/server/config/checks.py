@@ -20,7 +20,7 @@ SAMPLING_RATE_MAX: Final = 1_000_000
 UNSET_ADVERTISE_URLS: Final = "--advertise-client-urls is required when --listen-client-urls is set explicitly"
 
 _TLS_VERSIONS: Final = {"": 0, "TLS1.2": 0x0303, "TLS1.3": 0x0304}
-_V2_GOING: Final = ("write-only", "write-only-skip-check", "write-only-drop-data", "gone")
+_STAGES_WITHOUT_V2: Final = ("write-only", "write-only-skip-check", "write-only-drop-data", "gone")
 
 
 def check(config: ServerConfig, *, advertise_unset: bool = False) -> None:
@@ -52,9 +52,16 @@ def check(config: ServerConfig, *, advertise_unset: bool = False) -> None:
             "multiple discovery or bootstrap flags are set. "
             'Choose one of "initial-cluster", "discovery" or "discovery-srv"'
         )
-    registry = (config.discovery_endpoints, config.discovery_token, config.discovery_cert, config.discovery_key)
-    more = (config.discovery_cacert, config.discovery_user, config.discovery_password)
-    if config.discovery_proxy and any((*registry, *more)):
+    v3_discovery_settings = (
+        config.discovery_endpoints,
+        config.discovery_token,
+        config.discovery_cert,
+        config.discovery_key,
+        config.discovery_cacert,
+        config.discovery_user,
+        config.discovery_password,
+    )
+    if config.discovery_proxy and any(v3_discovery_settings):
         raise ConfigError(
             "both v2 discovery settings (discovery, discovery-proxy) and v3 discovery settings (discovery-token, "
             "discovery-endpoints, discovery-cert, discovery-key, discovery-cacert, discovery-user, "
@@ -158,7 +165,7 @@ def check_start(config: ServerConfig) -> None:
                 f"cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
             )
     compaction_retention(config.auto_compaction_mode, config.auto_compaction_retention)
-    if config.enable_v2 and config.v2_deprecation in _V2_GOING:
+    if config.enable_v2 and config.v2_deprecation in _STAGES_WITHOUT_V2:
         raise StartError(f"--enable-v2 and --v2-deprecation={config.v2_deprecation} are mutually exclusive")
 
 
@@ -168,7 +175,9 @@ def compaction_retention(mode: str, retention: str) -> int:
     Raises: StartError. Source: parseCompactionRetention.
     """
     if re.fullmatch(r"\+?[0-9]+", retention) and int(retention) < 1 << 63:
-        return int(retention) if mode == REVISION else int(retention) * HOUR if mode == PERIODIC else 0
+        if mode == REVISION:
+            return int(retention)
+        return int(retention) * HOUR if mode == PERIODIC else 0
     try:
         # In revision mode etcd interprets a duration's nanoseconds as a number of revisions.
         return parse_duration(retention or "0")
@@ -209,6 +218,7 @@ def _check_no_duplicates(cluster: dict[str, tuple[Url, ...]]) -> None:
 
 
 def _check_advertises_its_part(config: ServerConfig, part: tuple[Url, ...], resolve: Callable[[str], str]) -> None:
+    """Check that the advertised peer URLs equal `part`, this member's URLs in --initial-cluster. Raises: StartError."""
     advertised = config.initial_advertise_peer_urls
     reason = _difference(advertised, part, resolve)
     if not reason:

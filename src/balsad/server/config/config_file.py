@@ -98,6 +98,7 @@ _GROUPS: Final[dict[str, tuple[str, str, _Keys]]] = {
     "socketopts": ("", "SocketOpts", _SOCKET_KEYS),
     "discovery-config": ("", "DiscoveryConfig", _DISCOVERY_KEYS),
 }
+"""By the name of a group: the prefix of its fields, the Go struct that error messages name, and its keys."""
 # The names that etcd's error messages use for these, where they differ.
 _COMPLAINT_NAMES: Final = {
     "advertise-client-urls": "advertise-peer-urls",
@@ -162,7 +163,7 @@ def _read_key(key: str, value: object, file: ConfigFile) -> None:
 
 
 def _remedy(name: str) -> str:
-    """The probable meaning of an unknown key."""
+    """A hint to append to the warning about an unknown key: where it belongs, or a similar key. May be empty."""
     groups = [group for group, (_, _, keys) in _GROUPS.items() if name in keys]
     if groups:
         return f": it belongs below {' or '.join(groups)}"
@@ -171,7 +172,7 @@ def _remedy(name: str) -> str:
             side, _, of_side = flag.field.partition(".")
             key = next((key for key, (target, _) in _TLS_KEYS.items() if target == of_side), "")
             return f": it is {key} below {_SIDES[side]}"
-    close = difflib.get_close_matches(name.replace("_", "-"), [*_BY_KEY, *_GROUPS, *_TLS_KEYS], 1, 0.8)
+    close = difflib.get_close_matches(name.replace("_", "-"), [*_BY_KEY, *_GROUPS, *_TLS_KEYS], n=1, cutoff=0.8)
     return f": did you mean {close[0]}?" if close else ""
 
 
@@ -187,7 +188,7 @@ def _read_group(value: object, group: tuple[str, str, _Keys], path: tuple[str, .
             if value[inner] is not None:
                 _read_group(value[inner], group, below, file)
         elif name not in keys:
-            close = difflib.get_close_matches(name.replace("_", "-"), keys, 1, 0.7)
+            close = difflib.get_close_matches(name.replace("_", "-"), keys, n=1, cutoff=0.7)
             remedy = f": did you mean {close[0]}?" if close else ""
             if name in _BY_KEY:
                 remedy = ": it belongs to the top level"

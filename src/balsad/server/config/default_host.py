@@ -9,6 +9,10 @@ import socket
 from typing import Final
 
 _ROUTES: Final = "/proc/net/route"
+# Columns of that file.
+_DESTINATION: Final = 1
+_MASK: Final = 7
+
 # Connecting a datagram socket sends nothing: the kernel only chooses a route and its source address.
 _REMOTE_ADDRESSES: Final = ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6, "2001:db8::1"))
 
@@ -34,4 +38,4 @@ def _has_default_route() -> bool:
             rows = [line.split() for line in file]
     except OSError:
         return True
-    return any(len(row) > 7 and row[1] == "00000000" and row[7] == "00000000" for row in rows)
+    return any(len(row) > _MASK and row[_DESTINATION] == row[_MASK] == "00000000" for row in rows)

@@ -79,12 +79,13 @@ _KINDS: Final = {
 }
 """Kinds of fields that do not follow from their type."""
 
-_TYPES: Final = {one.name: str(one.type) for one in fields(ServerConfig)} | {
-    f"{side}.{one.name}": str(one.type) for side in ("client_tls", "peer_tls") for one in fields(TlsConfig)
+_TYPES: Final = {field.name: str(field.type) for field in fields(ServerConfig)} | {
+    f"{side}.{field.name}": str(field.type) for side in ("client_tls", "peer_tls") for field in fields(TlsConfig)
 }
 
 
 def _field_name(name: str) -> str:
+    """The field that a flag sets: its name, possibly without `experimental-`, with a unit, or in a TlsConfig."""
     if name in _FIELDS:
         return _FIELDS[name]
     whole = name.replace("-", "_")

@@ -55,6 +55,7 @@ _DEFAULTS: Final = ServerConfig()
 _DERIVED_DEFAULTS: Final = frozenset(
     ("snapshot_count", "discovery_fallback", "enable_v2", "value_cache_bytes", "backend_batch_interval_s")
 )
+"""Fields for which `ServerConfig.unset` records that the user has not set them."""
 _EMPTY_IS_DEFAULT: Final = [
     "auto_compaction_retention",
     "backend_batch_interval_s",
@@ -83,8 +84,8 @@ class Loaded:
     stderr: str = ""
     early_notes: list[Note] = field(default_factory=list)  # logged before the logger is set up
     log_settings: LogSettings | None = None  # None: no logger was set up
-    notes: list[Note] = field(default_factory=list)  # logged by that logger, before and after `Running: `
-    notes_after: list[Note] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)  # logged by that logger, before the line `Running: `
+    notes_after: list[Note] = field(default_factory=list)  # logged after that line
 
     @property
     def lacks_advertise_urls(self) -> bool:
@@ -143,6 +144,7 @@ def _check_value(name: str, text: str) -> None:
 
 
 def _last(line: ParsedLine, name: str, default: str) -> str:
+    """The last value of a flag on the command line."""
     texts = [text for flag, text in line.flags if flag == name]
     return texts[-1] if texts else default
 
@@ -181,6 +183,7 @@ def _from_file(path: str, loaded: Loaded) -> ServerConfig:
 
 
 def _from_line(line: ParsedLine, environ: Mapping[str, str], loaded: Loaded) -> ServerConfig | None:
+    """The configuration from flags and environment; None if a variable conflicts with a flag. Raises: ConfigError."""
     environment = read_environment(environ, {name for name, _ in line.flags})
     loaded.early_notes.extend(environment.notes)
     if environment.conflict:
@@ -254,6 +257,7 @@ def _build(changes: Changes, *, cluster_given: bool) -> ServerConfig:
 
 
 def _assemble(changes: Changes) -> ServerConfig:
+    """The default configuration with these fields set; `client_tls.X` and `peer_tls.X` are fields of a TlsConfig."""
     sides: dict[str, dict[str, object]] = {"client_tls": {}, "peer_tls": {}}
     fields: dict[str, object] = {}
     for name, value in changes.items():
@@ -280,16 +284,16 @@ def _fill_derived_settings(config: ServerConfig, default_host: DefaultHost, load
         host = default_host()
     except OSError as reason:
         problem = str(reason)
-    used = False
+    is_host_advertised = False
     if host:
         for_peers = _advertise_host(host, peers, _DEFAULTS.initial_advertise_peer_urls, config.listen_peer_urls)
         for_clients = _advertise_host(host, clients, _DEFAULTS.advertise_client_urls, config.listen_client_urls)
-        used = for_peers != peers or for_clients != clients
+        is_host_advertised = for_peers != peers or for_clients != clients
         peers, clients = for_peers, for_clients
     cluster = config.initial_cluster
     if config.name != DEFAULT_NAME and cluster == _DEFAULTS.initial_cluster:
         cluster = cluster_of_name(config.name, peers)
-    if used:
+    if is_host_advertised:
         loaded.notes_after.append(Note("info", "detected default host for advertise", {"host": host}))
     if problem:
         loaded.notes_after.append(Note("info", "failed to detect default host", {"error": problem}))

@@ -82,7 +82,7 @@ class ServerConfig:
     # the release of etcd
     etcd_level: str = AUTO  # or the name of a level
     found_level: str = ""  # the level that `auto` resolved to
-    unset: frozenset[str] = field(default=frozenset(), compare=False)  # their defaults are derived
+    unset: frozenset[str] = field(default=frozenset(), compare=False)  # fields left to a derived default
 
     # the member
     name: str = DEFAULT_NAME

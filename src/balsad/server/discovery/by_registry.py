@@ -91,7 +91,7 @@ class Registry:
         return f"{self._root}/members/{member_id}"
 
     async def join(self, member_id: str, own: str) -> str:
-        """Register, wait for the others; returns the initial cluster. Raises: DiscoveryError."""
+        """Register `own` (name=url), wait for the others; returns the initial cluster. Raises: DiscoveryError."""
         key = self.member_key(member_id)
         await self._ask(key)
         await self._with_retries("register member itself", lambda: self._register(key, own))

@@ -77,25 +77,27 @@ def _members(config: ServerConfig, service: str, scheme: str, look_up: LookUp, r
     except LookupFailedError as problem:
         raise _query_failed(service, str(problem)) from None
     members: list[str] = []
-    last = ""
-    unnamed = 0
+    last_problem = ""
+    next_number = 0
     for record in records:
         try:
             advertised = own.get(resolve(record.target, record.port))
         except OSError as problem:
-            last = str(problem)
+            last_problem = str(problem)
             continue
         host = record.target.removesuffix(".")
         url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{record.port}"
         if advertised is not None and advertised.scheme != scheme:
-            last = f"bootstrap at {url} from DNS for {service} has scheme mismatch with expected peer {advertised}"
+            last_problem = (
+                f"bootstrap at {url} from DNS for {service} has scheme mismatch with expected peer {advertised}"
+            )
         elif advertised is not None:
             members.append(f"{config.name}={url}")
         else:
-            members.append(f"{unnamed}={url}")
-            unnamed += 1
-    if not members and last:
-        raise _query_failed(service, last)
+            members.append(f"{next_number}={url}")
+            next_number += 1
+    if not members and last_problem:
+        raise _query_failed(service, last_problem)
     return members
 
 

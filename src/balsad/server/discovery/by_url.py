@@ -48,7 +48,7 @@ class Registry:
         self._retries = 0
 
     async def join(self, member_id: str, own: str) -> str:
-        """Register, wait for the others; returns the initial cluster. Raises: DiscoveryError."""
+        """Register `own` (name=url), wait for the others; returns the initial cluster. Raises: DiscoveryError."""
         await self._members(member_id)
         await self._register(member_id, own)
         return await self._wait(member_id)
@@ -98,7 +98,9 @@ class Registry:
             if isinstance(node, dict) and not str(node.get("key")).endswith("/_config")
         ]
         listed.sort()
-        if member_id and member_id not in [key for _, key, _ in listed[:size]] and len(listed) >= size:
+        first_ids = [key for _, key, _ in listed[:size]]
+        is_full = len(listed) >= size
+        if member_id and is_full and member_id not in first_ids:
             raise DiscoveryError(FULL)
         return [value for _, _, value in listed], size
 

@@ -32,6 +32,7 @@ def show_command_line(words: Sequence[str]) -> bool:
     try:
         with open("/proc/self/stat", "rb") as stat, open("/proc/self/cmdline", "rb") as shown:
             # The third field is the first after the name, which may contain spaces. Source: proc(5).
+            # These two are arg_start and arg_end: where the command line is in this process's memory.
             start, end = (int(field) for field in stat.read().rpartition(b")")[2].split()[45:47])
             before = shown.read()
     except (OSError, ValueError):

@@ -12,6 +12,8 @@ demote on, leases do not expire. A new primary gives every lease its full TTL
 again (or the remaining TTL of its last checkpoint) plus an extension, so that no lease ends
 earlier than its holder was promised.
 
+A checkpoint is a log entry with the remaining TTL of a long lease, so that elections do not extend it for ever.
+
 Times are monotonic seconds that the caller passes in as `now`.
 
 Source: etcd server/lease lessor.go.
@@ -41,6 +43,11 @@ RECOVERED_AT_ONCE: Final = 10_000
 REVOKE_RETRY_S: Final = 3.0
 
 _ID_MASK: Final = 0xFFFFFFFFFFFFFFFF
+
+# Tags of the fields of a leasepb.Lease.
+_ID_TAG: Final = 0x08
+_TTL_TAG: Final = 0x10
+_REMAINING_TTL_TAG: Final = 0x18
 
 
 class NotPrimaryError(Exception):
@@ -78,7 +85,7 @@ def lease_key(lease_id: int) -> bytes:
 
 
 def encode_lease(lease: Lease) -> bytes:
-    """leasepb.Lease."""
+    """The lease as a leasepb.Lease: ID, TTL and remaining TTL."""
     parts = [b"\x08", varint(lease.id)]
     if lease.ttl_s:
         parts += [b"\x10", varint(lease.ttl_s)]
@@ -92,13 +99,13 @@ def decode_lease(data: bytes) -> tuple[int, int, int]:
     lease_id = ttl_s = remaining_ttl_s = pos = 0
     while pos < len(data):
         tag, pos = read_uvarint(data, pos)
-        if tag not in (0x08, 0x10, 0x18):
+        if tag not in (_ID_TAG, _TTL_TAG, _REMAINING_TTL_TAG):
             pos = skip_field(data, pos, tag)
             continue
         number, pos = read_uvarint(data, pos)
-        if tag == 0x08:
+        if tag == _ID_TAG:
             lease_id = to_int64(number)
-        elif tag == 0x10:
+        elif tag == _TTL_TAG:
             ttl_s = to_int64(number)
         else:
             remaining_ttl_s = to_int64(number)

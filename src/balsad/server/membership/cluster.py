@@ -4,6 +4,9 @@
     unknown --add-----------------------> voter
     learner or voter --remove--> removed (for ever)
 
+The membership is stored twice (`member_stores`): in the v2 tree, which is part of Raft's snapshots, and in buckets of
+the backend, the db file.
+
 The cluster changes only by applied entries. `validate` checks a conf change
 like etcd's apply, only by earlier entries, so that all members decide the same. Every change is written through to the
 v2 tree and, unless the backend has seen the entry before (`apply_v3` False), to the buckets.

@@ -94,8 +94,10 @@ def format_number(value: float) -> str:
     if isinstance(value, int) and -1_000_000 < value < 1_000_000:
         return str(value)
     number = float(value)
-    if not math.isfinite(number):
-        return "NaN" if math.isnan(number) else "+Inf" if number > 0 else "-Inf"
+    if math.isnan(number):
+        return "NaN"
+    if math.isinf(number):
+        return "+Inf" if number > 0 else "-Inf"
     if number == 0:
         return "-0" if math.copysign(1, number) < 0 else "0"
     if 1e-4 <= abs(number) < 1e6:

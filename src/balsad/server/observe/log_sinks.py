@@ -21,6 +21,7 @@ from urllib.parse import unquote, urlsplit
 JOURNAL: Final = "systemd/journal"
 JOURNAL_SOCKET: Final = "/run/systemd/journal/socket"
 _PRIORITIES: Final = ((50, 2), (40, 3), (30, 4), (20, 6), (0, 7))
+"""The lowest level of Python's logging for each priority of syslog, from critical to debug."""
 _APPEND: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
 
 

@@ -45,6 +45,7 @@ def process_families() -> list[Family]:
             boot_s = next(int(line.split()[1]) for line in file if line.startswith("btime "))
     except (OSError, StopIteration):
         return families
+    # utime, stime, num_threads, starttime, vsize and rss of proc(5), counted from the field after the name.
     user, system, threads, started, virtual, resident = (int(stat[place]) for place in (11, 12, 17, 19, 20, 21))
     return [
         *families,

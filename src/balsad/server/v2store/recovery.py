@@ -35,6 +35,7 @@ _NODE: Final = (
     # Until etcd 2.0 there was a field ACL, always empty.
     rf'"ExpireTime":{_TEXT},(?:"ACL":"",)?"Value":{_TEXT},"Children":(null}}|{{)'
 )
+"""A node up to its children. Groups: path, the two indexes, expiry, value, and `{` if it is a directory."""
 _ROOT: Final = re.compile(rf'{{"Root":{_NODE}')
 _CHILD: Final = re.compile(rf"{_TEXT}:{_NODE}")
 _AT_ONCE: Final = 10_000
@@ -112,7 +113,7 @@ class RecoveryJob:
 
     def _begin(self) -> None:
         match = _ROOT.match(self._text)
-        if match is None or match[6] != "{":
+        if match is None or match.groups()[-1] != "{":
             raise self._broken(0)
         self._root = root = _parse_node(match.groups(), None, self._heap)
         root.children = {}
@@ -140,13 +141,15 @@ class RecoveryJob:
             match = read_child(text, place)
             directory = directories[-1]
             children = directory.children
+            # A comma must precede each child but the first.
             if match is None or children is None or (char == ",") != bool(children):
                 raise self._broken(place)
             name, *fields = match.groups()
             node = _parse_node(fields, directory, heap)
             children[_unquoted(name)] = node
             place = match.end()
-            if fields[5] == "{":
+            is_directory = fields[-1] == "{"
+            if is_directory:
                 node.children = {}
                 directories.append(node)
             count -= 1

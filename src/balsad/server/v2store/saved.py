@@ -57,13 +57,13 @@ class SaveJob:
     def __init__(self, store: Store) -> None:
         self.data = b""
         self._store = store
-        self._chunks: list[bytes] = []
-        self._open: list[_Directory] = []
+        self._chunks: list[bytes] = []  # the output of each step
+        self._open: list[_Directory] = []  # the directories that are being written, the root first
         # The old state of nodes and directories that have changed since the save began.
         self._heads: dict[Node, str] = {}
         self._children: dict[Node, dict[str, Node]] = {}
-        self._sort: MergeSort[str] | None = None
-        self._next: Node | None = store.root
+        self._sort: MergeSort[str] | None = None  # sorts the names of the innermost open directory, if they are many
+        self._next: Node | None = store.root  # the node to write next
         history = store.hub.history
         self._events = iter(list(history.events))
         self._history = (
@@ -73,7 +73,7 @@ class SaveJob:
         self._end = (
             f',"CurrentIndex":{store.current_index},"Stats":{store.stats.encode()},"CurrentVersion":{store.version}}}'
         )
-        self._separator = '{"Root":'
+        self._separator = '{"Root":'  # the text before the next node
         self._has_begun_history = False
         store.saves.append(self)
 
@@ -193,6 +193,7 @@ def _encoded(parts: list[str]) -> bytes:
 
 
 def _head(node: Node) -> str:
+    """The JSON of a node, up to the value of "Children"."""
     expires = timestamps.ZERO_TEXT if node.expires_ns == PERMANENT else timestamps.format_ns(node.expires_ns)
     return (
         f'{{"Path":{go_json.quote(node.path)},"CreatedIndex":{node.created_index},'

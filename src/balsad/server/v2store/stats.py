@@ -10,7 +10,7 @@ from typing import Final
 from balsad.server.v2store import events
 
 _OPERATIONS: Final = ("gets", "sets", "delete", "update", "create", "compareAndSwap", "compareAndDelete")
-_NAMES: Final = (*(f"{one}{end}" for one in _OPERATIONS for end in ("Success", "Fail")), "expireCount", "watchers")
+_NAMES: Final = (*(name + result for name in _OPERATIONS for result in ("Success", "Fail")), "expireCount", "watchers")
 _PLURALS: Final = {events.GET: "gets", events.SET: "sets"}
 
 

@@ -139,7 +139,9 @@ class Store:
         Raises: V2Error 105 if it exists, 104 if a parent is a file.
         """
         try:
-            event = self._create(path, value, is_dir, unique, False, expires_ns, events.CREATE, now_ns)
+            event = self._create(
+                path, value, is_dir, unique, replace=False, expires_ns=expires_ns, action=events.CREATE, now_ns=now_ns
+            )
         except V2Error:
             self._count(events.CREATE, ok=False)
             raise
@@ -183,7 +185,9 @@ class Store:
             prev = node.listing(path, recursive=False, in_order=False, now_ns=now_ns)
             if refresh:
                 value = node.value
-        event = self._create(path, value, is_dir, False, True, expires_ns, events.SET, now_ns)
+        event = self._create(
+            path, value, is_dir, unique=False, replace=True, expires_ns=expires_ns, action=events.SET, now_ns=now_ns
+        )
         event.prev_node = prev
         return event
 
@@ -419,10 +423,12 @@ class Store:
         return Event(action, node.view(now_ns), etcd_index=index)
 
     def _let_keep(self, node: Node) -> None:
+        """Let the saves in progress copy a node before it changes."""
         for save in self.saves:
             save.keep(node)
 
     def _let_keep_children(self, directory: Node) -> None:
+        """Let the saves in progress copy a directory's list of children before it changes."""
         for save in self.saves:
             save.keep_children(directory)
 
