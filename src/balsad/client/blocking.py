@@ -65,7 +65,9 @@ class _Job(Generic[T]):
         self._has_begun = self._is_given_up = False
         self.value: T | None = None
         self.error: BaseException | None = None
+        """What the call raised."""
         self.failure: InternalError | None = None
+        """Set if the event loop itself failed."""
 
     def start(self, loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
         jobs.add(self)
@@ -225,7 +227,7 @@ def _close(awaitable: Awaitable[Any]) -> None:
 
 
 def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
-    logged = ""
+    last_logged_error = ""
     while not stop.done():
         try:
             loop.run(stop)
@@ -233,12 +235,12 @@ def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
             # The event that a call waits for may be lost with the error.
             for job in list(jobs):
                 job.fail(error, jobs)
-            if repr(error) == logged:
+            if repr(error) == last_logged_error:
                 time.sleep(_FAILURE_PAUSE_S)  # it may recur in every iteration
             else:
                 import logging
 
-                logged = repr(error)
+                last_logged_error = repr(error)
                 logging.getLogger("balsad.client").exception("an error in the client's thread")
     try:
         _end_jobs(loop, jobs)

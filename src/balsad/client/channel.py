@@ -3,6 +3,9 @@
 Unary calls and streams wait until some endpoint is ready, or they time out. Endpoints are used round-robin. `resending`
 has the rules for sending a call again.
 
+A `Link` keeps one endpoint connected, and a `Wire` is its current connection. A wire is doubtful while a response on it
+is overdue; calls then prefer another one.
+
 Source: etcd client/v3 retry_interceptor.go, retry.go; grpc-go's round robin.
 """
 
@@ -112,13 +115,15 @@ class Channel:
         self._pings_idle = pings_idle
         self._backoff_max_s = backoff_max_s
         self.token = ""
+        # Fetches a token by the given deadline; None for a client without a user.
         self.authenticate: Callable[[float | None], Any] | None = None
         # The next call must fetch a token first.
         self.lacks_token = False
+        # When the token was fetched; -1 if that is unknown, or the token is known to be outdated.
         self.token_at = -1.0
         self.login_history: LoginHistory | None = None
         self._is_logging_in = False
-        # Called with the endpoint's name for each attempt of a unary call that it refused or that timed out.
+        # Called for each failed attempt of a unary call, with its number from 0, its status and its endpoint.
         self.on_failure: Callable[[int, Status, str], None] | None = None
         # In bytes; 0 leaves it to the server.
         self.request_bytes_max = 0
@@ -265,7 +270,7 @@ class Channel:
             if not wire.flush_due:
                 wire.flush_soon()
             if deadline is not None:
-                seen = connection.bytes_received
+                received_before = connection.bytes_received
                 self._overdue.expect(reply, deadline)
             try:
                 await reply
@@ -286,7 +291,7 @@ class Channel:
             if ended.code == DEADLINE_EXCEEDED:
                 connection.cancel(reply)
                 wire.flush_soon()
-                if deadline is not None and connection.bytes_received == seen:
+                if deadline is not None and connection.bytes_received == received_before:
                     wire.doubt()
             attempts = attempts or Attempts()
             await self._consider(attempts, reply, wire, path, deadline, repeatable, waits_for_leader)
@@ -322,7 +327,7 @@ class Channel:
         repeatable: bool,
         waits_for_leader: bool,
     ) -> None:
-        """Return when it is time to retry; otherwise raise the call's error."""
+        """Handle a failed attempt: return when it is time to retry, or raise the call's error."""
         assert reply.status is not None
         status, response = at_deadline(reply.status, deadline, self.loop), reply.answer
         if status.code == OK:
@@ -348,7 +353,9 @@ class Channel:
         is_final = is_late or attempts.failed >= self.attempts_max
         if is_final or not may_resend(status, repeatable=repeatable, endpoint_count=len(self.links)):
             raise self._refusal(status, path, wire)
-        if attempts.failed % (len(self.links) // 2 + 1) == 0:
+        # As in etcd's client, pause only after a quorum of the endpoints was tried.
+        quorum = len(self.links) // 2 + 1
+        if attempts.failed % quorum == 0:
             await self._pause(_RETRY_WAIT_S * (1 + _RETRY_JITTER * (2 * self._random() - 1)), deadline, status)
 
     def _report(self, attempts: Attempts, status: Status, wire: Wire) -> None:
@@ -471,6 +478,7 @@ class Channel:
         return wire
 
     async def _find(self, deadline: float | None, *, patient: bool) -> Wire | None:
+        """Wait for a ready connection. Unless `patient`, return None while all endpoints are backing off."""
         self.start()
         while True:
             if self._closed:

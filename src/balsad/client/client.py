@@ -128,7 +128,7 @@ class Client:
         self._either_mode = either_mode
         self._server_name = server_name
         self._random = random
-        self._shared: dict[int, Session] = {}
+        self._shared: dict[int, Session] = {}  # by TTL; see `_shared_session`
         self.channel = channel or Channel(
             loop,
             endpoints,
@@ -230,6 +230,7 @@ class Client:
         self.channel.lacks_token = False
 
     async def _request_token(self, timeout: float) -> str:
+        """Log in. After an earlier login has timed out (`LoginHistory`), fail at once if there is no leader."""
         from balsad.client.messages import AuthenticateRequest, AuthenticateResponse
         from balsad.errors import Code
 

@@ -42,12 +42,12 @@ class Direct:
     def __init__(self, runner: Runner, inner: Client) -> None:
         self._runner = runner
         self._inner = inner
-        self._busy = threading.Lock()
-        self._loop: ThreadLoop | None = None
-        self._near = inner
-        self._endpoints: object = None
-        self._closed = False
-        self._calls = 0
+        self._busy = threading.Lock()  # held by the one thread that calls on `_loop`
+        self._loop: ThreadLoop | None = None  # None while the direct path is closed
+        self._near = inner  # while it is open, the copy of `inner` that runs on `_loop`
+        self._endpoints: object = None  # the list of links of `inner` at that time; a new list means new endpoints
+        self._closed = False  # whether the client is closed
+        self._calls = 0  # since `_counted_since`
         self._counted_since = 0.0
         self._used_at = 0.0
         _all.add(self)
@@ -135,6 +135,7 @@ class Direct:
         return None
 
     def _drop(self) -> None:
+        """Close the direct path, with its loop and connections."""
         loop, self._loop = self._loop, None
         if loop is not None:
             self._calls = 0

@@ -127,7 +127,7 @@ async def observe(
 ) -> AsyncGenerator[RangeResponse, None]:
     """Every leader of the election `name`, and every value one proclaims, from the present or `prefetched` one on."""
     prefix = to_bytes(name) + b"/"
-    seen = b"", 0
+    last_yielded = b"", 0
     resigned_at = 0
     while True:
         revision, resigned_at = resigned_at, 0
@@ -139,8 +139,8 @@ async def observe(
                 header, leader = await _first_put(client, prefix, response.header.revision)
         except (ClusterReplacedError, CompactedError, FutureRevError):
             continue
-        if (leader.key, leader.mod_revision) != seen:
-            seen = leader.key, leader.mod_revision
+        if (leader.key, leader.mod_revision) != last_yielded:
+            last_yielded = leader.key, leader.mod_revision
             yield RangeResponse(header=header, kvs=[leader])
         watcher = client.watch.watch(leader.key, revision=header.revision + 1)
         try:
@@ -149,7 +149,7 @@ async def observe(
                     if event.type == Event.DELETE:
                         resigned_at = event.kv.mod_revision
                         break
-                    seen = event.kv.key, event.kv.mod_revision
+                    last_yielded = event.kv.key, event.kv.mod_revision
                     yield RangeResponse(header=update.header, kvs=[event.kv], more=response.more, count=response.count)
                 if resigned_at:
                     break
@@ -167,6 +167,7 @@ async def _oldest_at(client: Client, prefix: bytes, revision: int) -> RangeRespo
 
 
 async def _first_put(client: Client, prefix: bytes, revision: int) -> tuple[ResponseHeader, KeyValue]:
+    """Wait for the first candidate after `revision`, at which the election had none."""
     watcher = client.watch.watch(prefix, prefix=True, revision=revision + 1, require_leader=False)
     try:
         async for update in watcher:

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound="Message")
 
+# Kinds of fields. Those up to BOOL are varints (wire type 0), the others are length-delimited (wire type 2).
 INT64: Final = 0
 """A varint that may be negative; also int32 and enums."""
 UINT64: Final = 1
@@ -24,6 +25,7 @@ _NEGATIVE: Final = 1 << 63
 _LONG_BYTES: Final = 9
 _LONG_MAX: Final = 256
 HEADER: Final = "_header"
+"""The attribute with the undecoded `header` of a response; see `Field.is_bytes`."""
 _new: Final = object.__new__
 
 # The fields of each class, built when its first message is decoded.
@@ -53,6 +55,7 @@ class Field:
         access.
         """
         self.is_number = not repeated and kind == INT64
+        """Whether `decode` stores its varint directly."""
         self.tag = uvarint(number << 3 | (0 if kind <= BOOL else 2))
 
 
@@ -94,7 +97,7 @@ def encode(message: Message) -> bytes:
     fields = _names.get(kind) or by_name(kind)
     values = message.__dict__
     parts: list[bytes] = []
-    before = 0
+    previous_number = 0
     for name, value in values.items():
         item = fields.get(name)
         if item is None:
@@ -102,11 +105,11 @@ def encode(message: Message) -> bytes:
                 getattr(message, "header")  # noqa: B009
                 return encode(message)
             continue
-        if item.number < before:
+        if item.number < previous_number:
             # The fields were not set in the order of their numbers.
             message.__dict__ = {field.name: values[field.name] for field in kind.FIELDS if field.name in values}
             return encode(message)
-        before = item.number
+        previous_number = item.number
         if value:
             if item.repeated:
                 _append_all(parts, item, value)
@@ -115,6 +118,7 @@ def encode(message: Message) -> bytes:
             else:
                 _append(parts, item, value)
         elif value is not None and getattr(kind, name) is None:
+            # The default is None, as in a oneof, so a zero value counts.
             _append(parts, item, value)
     return b"".join(parts)
 
@@ -163,6 +167,7 @@ def decode(kind: type[M], data: bytes, pos: int = 0, end: int = -1) -> M:
     values = message.__dict__
     try:
         while pos < end:
+            # `number` is the varint after the tag: the value of a numeric field, the length of any other.
             tag, number = data[pos], data[pos + 1]
             pos += 2
             item = table.get(tag)
@@ -176,6 +181,7 @@ def decode(kind: type[M], data: bytes, pos: int = 0, end: int = -1) -> M:
                 number = data[pos]
                 pos += 1
             if number > 127:
+                # Varints of two and three bytes are decoded inline, for speed.
                 second = data[pos]
                 pos += 1
                 number += (second << 7) - 128

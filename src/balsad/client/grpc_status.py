@@ -23,6 +23,7 @@ DEADLINE_TEXT: Final = "context deadline exceeded"
 
 _UNITS: Final = ((1, "m"), (1000, "S"), (60_000, "M"), (3_600_000, "H"))
 _TIMEOUT_END: Final = 100_000_000
+_PERCENT: Final = 0x25
 
 
 def timeout_text(milliseconds: int) -> str:
@@ -114,7 +115,7 @@ def _unpercent(text: bytes) -> str:
         out = bytearray()
         pos = 0
         while pos < len(text):
-            if text[pos] == 37 and pos + 2 < len(text):
+            if text[pos] == _PERCENT and pos + 2 < len(text):
                 try:
                     out.append(int(text[pos + 1 : pos + 3], 16))
                     pos += 3

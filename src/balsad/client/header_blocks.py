@@ -47,11 +47,13 @@ class RequestBlocks:
     """The header blocks of a connection's calls."""
 
     def __init__(self, *, scheme: str, authority: str, user_agent: str) -> None:
+        # From the static table: :method POST, :scheme, and the name :authority.
         self._prefix = (
             b"\x83"
             + (b"\x87" if scheme == "https" else b"\x86")
             + _literal(b"\x01", authority.encode("latin-1", "replace"))
         )
+        # After :path come content-type, user-agent and te.
         self._suffix = (
             _literal(b"\x0f\x10", b"application/grpc")
             + _literal(b"\x0f\x2b", user_agent.encode())
@@ -74,7 +76,11 @@ class RequestBlocks:
 
 
 class Headers:
-    """A decoded header block, with the status of its call if that ended. `at_end`: the block ends the stream."""
+    """What a header block means for its call.
+
+    `at_end` is the status if the block ends the stream. `before_end` is the status if it does not: None for the
+    normal start of a response.
+    """
 
     __slots__ = ("at_end", "before_end")
 
@@ -90,7 +96,7 @@ class ResponseBlocks:
         self.known = {block: Headers(headers) for block, headers in _KEEP_TABLE.items()}
         """Blocks that do not modify the dynamic table. Their meaning holds until another block modifies it."""
         self._decoder: Decoder | None = None
-        self._missed: list[bytes] = []
+        self._missed: list[bytes] = []  # blocks that changed the dynamic table before there was a decoder
 
     def read(self, block: bytes) -> Headers:
         """Decode a block that is not in `known`. Raises BlockError."""

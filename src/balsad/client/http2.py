@@ -139,8 +139,8 @@ class ClientConnection(FastResponses):
         self._requests = RequestBlocks(scheme=scheme, authority=authority, user_agent=user_agent)
         self._response_blocks = ResponseBlocks()
         self.out: list[bytes] = []
-        self._in = b""
-        self._waiting: deque[tuple[Call, bytes]] = deque()
+        self._in = b""  # an incomplete frame
+        self._waiting: deque[tuple[Call, bytes]] = deque()  # calls above the server's limit, with their header blocks
         self._next_id = 1
         self._window = WINDOW_DEFAULT
         self._initial_window = WINDOW_DEFAULT
@@ -150,11 +150,11 @@ class ClientConnection(FastResponses):
         """The largest message that is sent whole as soon as its call begins."""
         self._held_back = False
         """Some call has more to send than its flow-control windows allow."""
-        self._header_stream = 0
+        self._header_stream = 0  # the stream whose header block is incomplete; 0 if there is none
         self._header_flags = 0
         self._header_block = bytearray()
         self._stream_window = stream_window
-        self._credit_due = stream_window // 4
+        self._credit_due = stream_window // 4  # bytes that a stream consumes before a window update is sent
         settings = settings_frame([(SETTINGS_ENABLE_PUSH, 0), (SETTINGS_INITIAL_WINDOW_SIZE, stream_window)])
         self.out += (PREFACE, settings, window_update(0, CONNECTION_WINDOW - WINDOW_DEFAULT))
 
@@ -354,6 +354,7 @@ class ClientConnection(FastResponses):
             self._to_credit = 0
 
     def _take_frames(self, data: bytes, pos: int) -> None:
+        """Handle the complete frames from `pos` on, and keep the rest. A frame's head has 9 bytes, a message's 5."""
         known = self._response_blocks.known
         size = len(data)
         while size - pos >= 9:
@@ -527,6 +528,7 @@ class ClientConnection(FastResponses):
         self._after_data(call, flags, missing)
 
     def _after_data(self, call: Call, flags: int, missing: int) -> None:
+        """End the call or refill its window after a DATA frame; its current message lacks `missing` bytes."""
         if flags & FLAG_END_STREAM:
             self._streams.pop(call.id, None)
             self._end(call, Status(INTERNAL, "server closed the stream without sending trailers"))

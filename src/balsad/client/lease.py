@@ -186,15 +186,15 @@ class Leases:
         """Renew a lease now. Raises LeaseNotFoundError, NoLeaderError."""
         from balsad.errors import Code, LeaseNotFoundError, NoLeaderError, NotSupportedForLearnerError, RequestError
 
-        deadline, learners = self._channel.deadline(timeout), 0
+        deadline, learner_refusals = self._channel.deadline(timeout), 0
         while True:
             stream = await self._channel.stream(_KEEP_ALIVE_PATH, deadline=deadline)
             try:
                 stream.send(LeaseKeepAliveRequest(ID=lease_id))
                 response = await stream.receive(LeaseKeepAliveResponse)
             except RequestError as error:
-                learners += isinstance(error, NotSupportedForLearnerError)
-                is_final = isinstance(error, NoLeaderError) or learners >= max(1, len(self._channel.links))
+                learner_refusals += isinstance(error, NotSupportedForLearnerError)
+                is_final = isinstance(error, NoLeaderError) or learner_refusals >= max(1, len(self._channel.links))
                 if is_final or getattr(error, "status", error.code) not in (Code.UNAVAILABLE, Code.INTERNAL):
                     raise
                 await sleep(self._channel.loop, _RECONNECT_WAIT_S)

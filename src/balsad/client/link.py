@@ -59,6 +59,7 @@ class Link:
         """`pings_idle`: keepalive also while no call waits, which servers must allow.
 
         `has_other`: whether another endpoint is ready.
+        `either_mode`: a loopback endpoint without a scheme is tried both with and without TLS.
         """
         self._has_other = has_other
         self._pings_idle = pings_idle
@@ -155,7 +156,8 @@ class Link:
         """Connect to the first address of the endpoint's name that responds. Raises OSError and others."""
         host = self.endpoint.host
         hosts = [host]
-        if host and self.endpoint.port and ":" not in host and not host[-1].isdigit():
+        is_dns_name = bool(host) and ":" not in host and not host[-1].isdigit()
+        if is_dns_name and self.endpoint.port:
             look_up = partial(self._loop.getaddrinfo, host, self.endpoint.port, type=socket.SOCK_STREAM)
             hosts = list(
                 dict.fromkeys(str(address[4][0]) for address in await self._within(_CONNECT_TIMEOUT_S, look_up))
@@ -211,6 +213,7 @@ class Link:
         return self._tls
 
     def _give_up(self) -> None:
+        """End a connection whose HTTP/2 handshake has timed out."""
         wire = self.wire
         if wire is not None and not wire.connection.ready:
             wire.fail(TimeoutError("the server did not complete the HTTP/2 handshake (no SETTINGS frame)"))
@@ -224,6 +227,7 @@ class Link:
             self._on_change(self)
 
     async def _serve(self, wire: Wire) -> bool:
+        """Use a new connection until it closes or drains. Returns whether to reconnect without a backoff."""
         connection = wire.connection
         self.wire = wire
         timer = self._loop.call_later(_CONNECT_TIMEOUT_S, self._give_up)

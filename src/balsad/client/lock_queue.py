@@ -7,6 +7,9 @@
 Each waiter has its own key, so all tasks, threads, processes and hosts wait in one queue. Go's clients name keys like a
 session's first key, and wait in the same queue.
 
+A borrowed session is one whose lease is renewed elsewhere, as in the server's lock service. With it, errors are raised
+instead of retried, and the expiry of the lease is noticed only by the deletion of the key.
+
 Source: etcd client/v3/concurrency key.go, mutex.go, election.go.
 """
 
@@ -38,6 +41,7 @@ if TYPE_CHECKING:
 
 _FOREVER: Final = float("inf")
 _PLACE_LETTERS: Final = b"0123456789abcdef-"
+"""The characters of a queue key after its prefix."""
 _PAUSE_S: Final = 0.2
 """The delay between attempts while no server responds."""
 _READ_S: Final = 5.0
@@ -58,11 +62,13 @@ class QueueEntry:
         self.value = b""
         self.header = ResponseHeader()
         self.is_gone = False
+        """Whether the key was found to be deleted."""
         self._in_flight = 0
         """Requests to create the key that got no response and may still be applied, for example by a server that
         resumes.
         """
         self._guard: Any = None
+        """The task that watches the key for its deletion, or the timer that starts that task."""
         self._has_left = False
         self._waiters: set[Any] = set()
 
@@ -101,6 +107,7 @@ class QueueEntry:
             return self._joined(response)
 
     async def _create(self, put: PutRequest, timeout: float | None) -> TxnResponse:
+        """Create the key, or read it if it exists. The second response has the oldest key of the queue."""
         oldest = get_request(
             self._prefix, prefix=True, limit=1, sort_order=RangeRequest.ASCEND, sort_target=RangeRequest.CREATE
         )
@@ -243,18 +250,18 @@ class QueueEntry:
             return await self._delete(None)
         if session.expired:
             return False
-        is_left = was_there = False
+        is_deleted_for_good = has_existed = False
         try:
-            was_there = await self._delete(session.patience if within_s is None else within_s)
-            is_left = not self._in_flight
+            has_existed = await self._delete(session.patience if within_s is None else within_s)
+            is_deleted_for_good = not self._in_flight
         except RequestError as error:
             if not is_passing(error):
                 raise
             return not session.expired
         finally:
-            if not is_left:
+            if not is_deleted_for_good:
                 session.go_on(self._retry_delete())
-        return was_there and not self.is_gone
+        return has_existed and not self.is_gone
 
     async def leave_quietly(self) -> None:
         """Like `leave`, but with a short timeout and without raising: the caller is handling another error."""

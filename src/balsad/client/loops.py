@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _READ_SIZE: Final = 64 << 10
+_SHORT_READ_BYTES: Final = 16 << 10
 # Windows has only `select`; `SelectPoll` uses the same event numbers.
 POLLIN: Final[int] = getattr(select, "POLLIN", 1)
 POLLOUT: Final[int] = getattr(select, "POLLOUT", 4)
@@ -299,6 +300,7 @@ class SmallLoop:
             self._run_once()
 
     def _collect(self, timeout_ms: float | None) -> None:
+        """Poll the sockets, and call their readers and writers."""
         # The order matters: a thread that adds a callback after `_ready` is checked sees that it must wake the loop.
         self._sleeps = True
         ready_fds = self._poll.poll(0 if self._ready else timeout_ms)
@@ -455,6 +457,8 @@ class SmallTransport:
         self._out = bytearray()
         self._closing = False
         self._lost = False
+        self._is_tls = tls
+        # The errors which mean that the socket is not ready yet.
         self._again: tuple[type[Exception], ...] = (BlockingIOError, InterruptedError)
         if tls:
             from ssl import SSLWantReadError, SSLWantWriteError
@@ -524,11 +528,10 @@ class SmallTransport:
                 self._lose(None)
                 return
             self._protocol.data_received(data)
-            if len(data) < 16384:
-                # Probably all available data; poll reports more. TLS returns one record at a time, so read until it has
-                # none.
-                if len(self._again) == 2:
-                    return
+            # After a short read, poll reports any further data. TLS returns one record at a time, so read until it has
+            # none.
+            if len(data) < _SHORT_READ_BYTES and not self._is_tls:
+                return
 
     def disown(self) -> None:
         """Close this process's descriptor without notifying the peer.

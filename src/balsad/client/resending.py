@@ -43,10 +43,10 @@ class Attempts:
     __slots__ = ("failed", "heard", "leaderless", "logins")
 
     def __init__(self) -> None:
-        self.failed = 0
-        self.heard = 0
-        self.leaderless = 0
-        self.logins = 0
+        self.failed = 0  # those that count towards `Channel.attempts_max`
+        self.heard = 0  # reported to `Channel.on_failure`
+        self.leaderless = 0  # refused because the member had no leader
+        self.logins = 0  # repeated after an authentication error
 
 
 def may_resend(status: Status, *, repeatable: bool, endpoint_count: int) -> bool:

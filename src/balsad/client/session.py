@@ -122,7 +122,10 @@ class Session:
             raise LeaseExpiredError
 
     def time_left(self, deadline: float | None, most_s: float = float("inf")) -> float | None:
-        """The shortest of: the time until a deadline, the time until the lease expires, and `most_s`."""
+        """The shortest of: the time until a deadline, the time until the lease expires, and `most_s`.
+
+        None for a borrowed session.
+        """
         if self._kept is None:
             return None
         now = self.client.loop.time()

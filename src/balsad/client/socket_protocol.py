@@ -44,7 +44,7 @@ class Wire:
         self._on_change = on_change
         self._ping_timer: Handle | None = None
         self._is_closing = False
-        self._silent_at = -1
+        self._silent_at = -1  # `connection.bytes_received` at the last call of `doubt`
         connection.loop = loop
 
     @property

@@ -77,10 +77,10 @@ class WatchState:
         self._stream = stream
         self._request = request
         self._next_revision = request.start_revision
-        self._responses: deque[tuple[WatchResponse, int]] = deque()
+        self._responses: deque[tuple[WatchResponse, int]] = deque()  # unread, each with its size
         self._bytes = 0
-        self._waiter: Any = None
-        self._creation: Any = None
+        self._waiter: Any = None  # the future on which `next` waits
+        self._creation: Any = None  # the future on which `wait_created` waits
         self._ended = False
         self._parked = False
         self._fragments: list[Event] = []
@@ -214,18 +214,18 @@ class WatchStream:
     def __init__(self, channel: Channel, *, require_leader: bool) -> None:
         self._channel = channel
         self._require_leader = require_leader
-        self._watchers: dict[int, WatchState] = {}
-        self._queued: deque[WatchState] = deque()
-        self._asked: WatchState | None = None
-        self._progress_due = 0
-        self._canceling: set[int] = set()
+        self._watchers: dict[int, WatchState] = {}  # created on the server, by watch ID
+        self._queued: deque[WatchState] = deque()  # their create requests are not sent yet
+        self._asked: WatchState | None = None  # the one whose create request has no response yet
+        self._progress_due = 0  # progress requests that are not sent yet
+        self._canceling: set[int] = set()  # watch IDs whose cancel request has no response yet
         self._call: RpcStream | None = None
         self._opened_at = 0.0
-        self._is_token_old = False
+        self._is_token_old = False  # ends the stream, so that the next one has a new token
         self._logins = 0
         """New tokens since the last watch was accepted."""
         self._learners = 0
-        """Members that have rejected it since then, as learners do."""
+        """Learners that have rejected the stream since then."""
         self._task: Any = None
 
     def watch(self, request: WatchCreateRequest, continuity: Continuity | None = None) -> WatchState:
@@ -398,7 +398,8 @@ class WatchStream:
         if response.created:
             self._on_created(response)
             return
-        if response.watch_id == _NO_ID and not response.canceled and not response.events:
+        is_stream_progress = response.watch_id == _NO_ID and not response.canceled and not response.events
+        if is_stream_progress:
             for watcher in list(self._watchers.values()):
                 self._deliver(watcher, WatchResponse(header=response.header), 0)
             return

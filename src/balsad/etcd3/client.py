@@ -77,8 +77,7 @@ class Etcd3Client:
     """A client of one server. Threads can share it, and it keeps working in forked processes.
 
     timeout: seconds that a call may take. Without it a server that can be reached may take any time, and one that
-    cannot
-        raises ConnectionFailedError after 5 s at most.
+        cannot raises ConnectionFailedError after 5 s at most.
     ca_cert, cert_cert, cert_key: files in PEM form.
     """
 

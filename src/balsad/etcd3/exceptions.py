@@ -69,10 +69,10 @@ class RpcError(_Base):  # type: ignore[misc]
 
 
 _BY_CODE: Final[dict[int, type[Etcd3Exception]]] = {
-    4: ConnectionTimeoutError,
-    9: PreconditionFailedError,
-    13: InternalServerError,
-    14: ConnectionFailedError,
+    4: ConnectionTimeoutError,  # DEADLINE_EXCEEDED
+    9: PreconditionFailedError,  # FAILED_PRECONDITION
+    13: InternalServerError,  # INTERNAL
+    14: ConnectionFailedError,  # UNAVAILABLE
 }
 
 

@@ -40,7 +40,7 @@ class Cluster:
         founders = ",".join(member.initial_cluster for member in self.members)
         for member in self.members:
             member.initial_cluster = founders
-        self._cut: set[int] = set()
+        self._cut: set[int] = set()  # the peer ports of the isolated members
 
     @property
     def endpoints(self) -> list[str]:
@@ -85,6 +85,7 @@ class Cluster:
             self.start()
 
     def _emptied(self) -> bool:
+        """Start all members, and delete their keys and leases. False if the cluster must be recreated instead."""
         if self.members[0].users:
             return False  # their roles and passwords may have changed
         try:

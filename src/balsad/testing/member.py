@@ -74,10 +74,10 @@ class Member:
         self._thread: threading.Thread | None = None
         self._loop: MemberLoop | None = None
         self._task: asyncio.Task[None] | None = None
-        self._cut: frozenset[int] = frozenset()
+        self._cut: frozenset[int] = frozenset()  # peer ports that it cannot connect to
         self._clock = MovableClock()
         self._disk = FaultyDisk()
-        self._settled = threading.Event()
+        self._settled = threading.Event()  # set once the member serves clients, or has ended
         self._error: BaseException | None = None
 
     @property
@@ -285,6 +285,7 @@ class Member:
         return loaded.config
 
     def _live(self) -> None:
+        """The member's thread: run its event loop until it ends, and keep the error that ended it."""
         loop = self._loop
         assert loop is not None
         assert self._task is not None
