@@ -32,7 +32,7 @@ GUEST: Final = ("guest", "secret of guest")
 ROLE: Final = "guests"
 PREFIX: Final = b"g/"
 KEYS: Final = (b"g/0", b"g/1")
-_THERE: Final = frozenset((UserAlreadyExistError.message, RoleAlreadyExistError.message))
+_ALREADY_EXISTS: Final = frozenset((UserAlreadyExistError.message, RoleAlreadyExistError.message))
 
 
 class PermissionWorkload(Workload):
@@ -60,7 +60,7 @@ class PermissionWorkload(Workload):
         """Create a user or role: repeat until it exists, as an attempt without a response may have succeeded."""
         while not self.world.is_over:
             response = await self._ask(method, request)
-            if response.code == OK or response.text in _THERE:
+            if response.code == OK or response.text in _ALREADY_EXISTS:
                 return
             await self._wait()
 

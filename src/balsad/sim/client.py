@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 BROKEN_AFTER_S: Final = 1.0
 """Time to notice that a connection does not work any more."""
-_WHO: Final = frozenset(
+_LOGIN_ERRORS: Final = frozenset(
     (
         UserEmptyError.message,
         InvalidAuthTokenError.message,
@@ -33,7 +33,7 @@ _WHO: Final = frozenset(
 
 def is_not_allowed(cancel_reason: str) -> bool:
     """Whether a watch was refused for lack of a permission or of a login."""
-    return "permission denied" in cancel_reason or any(cancel_reason.endswith(text) for text in _WHO)
+    return "permission denied" in cancel_reason or any(cancel_reason.endswith(text) for text in _LOGIN_ERRORS)
 
 
 class Reply(NamedTuple):
@@ -51,9 +51,9 @@ class Connection:
         self._responses = responses
         self._call: SimCall | None = None
         self._endpoint: Endpoint | None = None
-        self._arrives_last = 0.0
-        self._is_broken = False
-        self.is_over = False
+        self._arrives_last = 0.0  # when the last message to the member arrives; later ones do not overtake it
+        self._is_broken = False  # a packet was lost
+        self.is_over = False  # the client gets no more callbacks
 
     # To the member.
 
@@ -73,6 +73,7 @@ class Connection:
         self.deliver(SimCall.hang_up)
 
     def _go(self, action: Callable[[], None]) -> None:
+        """Run an action after the network's delay to the member, or break the connection if the packet is lost."""
         client, network = self._client, self._client.network
         if self._is_broken or network.is_lost(client.name, self._target.name):
             self._break()
@@ -111,6 +112,7 @@ class Connection:
     # To the client.
 
     def carry(self, call: SimCall, action: Callable[[], None]) -> None:
+        """Run an action at the client after the network's delay, or break the connection if the packet is lost."""
         process = call.endpoint.process
         if process.is_dead:
             return
@@ -191,7 +193,7 @@ class Client:
         In that case the first attempt had no effect.
         """
         response = await self._call_once(target, path, message, timeout_s, is_stream)
-        if self.user[0] and response.text in _WHO and await self.log_in(target, timeout_s):
+        if self.user[0] and response.text in _LOGIN_ERRORS and await self.log_in(target, timeout_s):
             return await self._call_once(target, path, message, timeout_s, is_stream)
         return response
 
@@ -200,7 +202,7 @@ class Client:
         name, password = self.user
         request = rpc_pb2.AuthenticateRequest(name=name, password=password).SerializeToString()
         self.token = b""
-        response = await self._call_once(target, "/etcdserverpb.Auth/Authenticate", request, timeout_s, False)
+        response = await self._call_once(target, "/etcdserverpb.Auth/Authenticate", request, timeout_s, is_stream=False)
         if response.code != OK:
             return False
         self.token = rpc_pb2.AuthenticateResponse.FromString(response.message).token.encode()

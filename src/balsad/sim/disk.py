@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 SECTOR: Final = 512
 
+
+# Kinds of unsynced changes.
 WRITE: Final = 0
 TRUNCATE: Final = 1
 ALLOCATE: Final = 2
@@ -39,9 +41,9 @@ class File:
         self.content = bytearray()  # zeros follow its end, up to `length`
         self.length = 0
         self.allocated = 0  # a full disk accepts writes up to here
-        self.platter = bytearray()
+        self.platter = bytearray()  # the durable content
         self.platter_length = 0
-        self.unsynced: list[tuple[int, int, bytes]] = []
+        self.unsynced: list[tuple[int, int, bytes]] = []  # kind, offset of a write or new length, data
         self.lock_owner: object = None
 
     def read(self, offset: int, count: int) -> bytes:
@@ -88,12 +90,11 @@ class File:
     def after_cut(self, rnd: random.Random) -> File:
         """The file as it is found after a power cut."""
         survivors = self.unsynced
-        how = rnd.randrange(4)
-        if how == 0:
+        surviving = ("nothing", "everything", "prefix", "any sectors")[rnd.randrange(4)]
+        if surviving == "nothing":
             survivors = []
-        elif how >= 2 and survivors:
-            chance = 0.0
-            if how == 2:
+        elif surviving != "everything" and survivors:
+            if surviving == "prefix":
                 # All changes up to some point, and a part of the one that was then in progress.
                 at = rnd.randrange(len(survivors) + 1)
                 whole, torn = survivors[:at], survivors[at : at + 1]
@@ -148,6 +149,7 @@ class Directory:
         self.history = [dict(self.names)]
 
     def after_cut(self, rnd: random.Random, found: dict[int, File]) -> Directory:
+        """The directory after a power cut: any of its states since the last sync. `found` collects the new files."""
         directory = Directory()
         for name, node in rnd.choice(self.history).items():
             if isinstance(node, Directory):
@@ -174,7 +176,7 @@ class Volume:
         self.short_writes = 0.0  # the probability of a short write
         # The next operation of this kind, on a path that holds this text, fails with this error.
         self.failure: tuple[str, str, int] | None = None
-        self.failed = False  # failed, or a write found it full
+        self.failed = False  # an injected error was raised, so the member may exit
         self.cut_in = 0  # operations until the power fails; 0: never
 
     def cut(self, rnd: random.Random) -> None:

@@ -32,7 +32,7 @@ class Faults:
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": lambda: self._crash(self._victim()),
             "power": lambda: self._crash(self._victim(), has_power=False),
-            "midst": self._cut_power_during_io,
+            "midst": self._cut_power_during_io,  # in the midst of disk operations
             "stop": self._stop,
             "freeze": self._freeze,
             "slow disk": self._slow_disk,
@@ -128,7 +128,7 @@ class Faults:
         """For a while, cut the power of each new leader soon after its election. Raft paper, figure 8."""
         world, rnd = self._world, self._random
         end = world.timeline.now + rnd.uniform(3.0, 12.0)
-        doomed: dict[int, None] = {}
+        doomed: dict[int, None] = {}  # the terms whose leader's power cut is scheduled
 
         def poll() -> bool:
             leader = world.leader()
@@ -191,6 +191,7 @@ class Faults:
         end = world.timeline.now + PAUSE_POLL_S
 
         def when(machine: Machine, is_reading: bool, then: Callable[[], None]) -> None:
+            """Call `then` once the member has a read index request open, or has none, or after PAUSE_POLL_S."""
             member = machine.member
             if member is None or world.is_over:
                 return
@@ -203,16 +204,17 @@ class Faults:
             if machine.process is not None and not world.is_over:
                 machine.process.pause(seconds)
 
-        def resume() -> None:
+        def pause_leader() -> None:
+            pause(leader, rnd.choice((0.5, 2.5, 3.0, 4.0)))
+
+        def pause_both() -> None:
             if follower is not leader:
                 pause(follower, 0.6)
             # By then a quorum without the follower has confirmed its request.
             response_s = rnd.uniform(7.0, 12.0) * world.network.delay_s
-            self._later(
-                response_s, lambda: when(leader, False, lambda: pause(leader, rnd.choice((0.5, 2.5, 3.0, 4.0))))
-            )
+            self._later(response_s, lambda: when(leader, is_reading=False, then=pause_leader))
 
-        when(follower, True, resume)
+        when(follower, is_reading=True, then=pause_both)
 
     def _drift(self) -> None:
         """Change the rate of a machine's clock, within the tolerance of leases."""
@@ -264,6 +266,7 @@ class Faults:
         return [machine.name for machine in self._world.present()]
 
     def _join_later(self) -> None:
+        """End all partitions after a random time."""
         self._later(self._random.choice((0.3, 1.0, 3.0, 6.0)), self._world.network.join)
 
     def _isolate(self) -> None:

@@ -34,6 +34,7 @@ class Figure8:
         self._down: list[Machine] = []
 
     def begin(self) -> None:
+        """Let the leader's new entries reach only one follower. It needs five members that serve."""
         world = self._world
         leader = world.leader()
         others = [machine for machine in world.present() if machine is not leader and machine.is_serving]
@@ -50,6 +51,7 @@ class Figure8:
         self._world.timeline.at(self._world.timeline.now + seconds, action)
 
     def _when(self, holds: Callable[[], bool], then: Callable[[], None]) -> None:
+        """Call `then` as soon as `holds` is true; end the sequence if that takes too long."""
         world = self._world
         end = world.timeline.now + TIMEOUT_S
 
@@ -77,6 +79,7 @@ class Figure8:
             self._give_back(machine)
 
     def _lose(self, leader: Machine, friend: Machine) -> None:
+        """Switch off the two machines that have the new entries, and wait until the others elect a leader."""
         self._take(leader)
         self._take(friend)
         self._world.network.join()
@@ -99,10 +102,12 @@ class Figure8:
         self._later(0.3, lambda: self._exchange(second_leader, leader, friend))
 
     def _exchange(self, second_leader: Machine, leader: Machine, friend: Machine) -> None:
+        """Switch the second leader off and the first two machines on, and wait until their old entries spread."""
         if second_leader.member is None:
             self._end()
             return
         raft = second_leader.member.driver.node.raft
+        # The first index of the second leader's term, at which the first two machines have another entry.
         disputed = raft.log.last_index()
         while raft.log.term(disputed - 1) == raft.term:
             disputed -= 1
@@ -125,11 +130,13 @@ class Figure8:
         self._when(has_spread, lambda: self._return(heir[-1], second_leader))
 
     def _return(self, heir: Machine, second_leader: Machine) -> None:
+        """Isolate the third leader, before an entry of its own term reaches a quorum."""
         world = self._world
         world.network.isolate(heir.name, [machine.name for machine in world.present() if machine is not heir])
         self._later(self._random.choice((0.0, 0.05, 0.3)), lambda: self._last(heir, second_leader))
 
     def _last(self, heir: Machine, second_leader: Machine) -> None:
+        """Switch the third leader off, and start the second again, which may overwrite the disputed entry."""
         self._take(heir)
         self._world.network.join()
         self._give_back(second_leader)

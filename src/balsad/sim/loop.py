@@ -57,7 +57,7 @@ class Event:
         self.callback: Callable[..., object] | None = callback
         self.args = args
         self.context = context
-        self.when_local = when_local  # 0: not a timer
+        self.when_local = when_local  # a timer's time on its process's clock; 0: not a timer
         self._cancelled = False
 
     def __lt__(self, other: Event) -> bool:
@@ -95,6 +95,7 @@ class Timeline:
         context: contextvars.Context | None,
         when_local: float = 0.0,
     ) -> Event:
+        """Schedule a callback. With a `process` it waits while that is busy, and is dropped if that is dead."""
         self._number += 1
         event = Event(max(when, self.now), self._number, process, callback, args, context, when_local)
         heapq.heappush(self._heap, (event.when, self._number, event))
@@ -137,13 +138,14 @@ class Process(Loop):
         self.timeline = timeline
         self.name = name
         self.is_dead = False
-        self.busy_until = 0.0
+        self.busy_until = 0.0  # the global time before which no callback runs
         # Called with an exception that escaped a callback or a task.
         self.on_exception: Callable[[str, BaseException | None], None] | None = None
+        # Its clock showed `_local_then` at the global time `_world_then`, and runs at `_rate` since.
         self._rate = 1.0
         self._world_then = 0.0
         self._local_then = 1000.0
-        self._offload_now: float | None = None
+        self._offload_now: float | None = None  # the time of a job of `run_in_executor`, while one runs
         self._readers: dict[int, tuple[Callable[..., object], tuple[Any, ...]]] = {}
         self._unread: set[int] = set()  # became readable before a reader was registered
         self._paused_at = self._paused_until = -READ_UP_S_MAX

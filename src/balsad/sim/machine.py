@@ -68,7 +68,7 @@ class SimRandom:
 
 
 class SimMember(Member):
-    """The member, with a log that is cut into small segments, on simulated time, and a witness."""
+    """The member, with small WAL segments and simulated time. It reports elections and entries to the `Witness`."""
 
     def __init__(self, machine: Machine, config: ServerConfig, env: Env, endpoint: Endpoint, **others: Any) -> None:
         self._machine = machine
@@ -132,11 +132,11 @@ class Machine:
         self.clock_rate = 1.0
         self.is_removed = False
         self.is_lost = False  # it failed for a reason that the simulation did not inject
-        self._waits = False
+        self._waits = False  # another attempt to join is scheduled
         self.is_off = False  # without power, so that its ports do not even refuse
         self.is_held = False  # prevented from starting
         self.url = str(config.initial_advertise_peer_urls[0])
-        self.joint: MemberPeers | None = None
+        self.joint: MemberPeers | None = None  # the member's side of the peer protocol
         self._random = random.Random(f"{seed} {name}")
         self._skew_s = self._random.uniform(-0.5, 0.5)
         self._seed = seed
@@ -163,6 +163,7 @@ class Machine:
         process.call_soon(self._boot, process)
 
     def _boot(self, process: Process) -> None:
+        """Create the member in its new process, and start it."""
         disk = SimDisk(self.volume, process, self._random, self._cut)
         env = Env(
             clock=SimClock(process, self._skew_s),
@@ -179,7 +180,8 @@ class Machine:
                     self._waits = True
                     self.world.timeline.at(self.world.timeline.now + JOIN_AGAIN_S, self._join_again)
                 return
-            config, existing = replace(config, initial_cluster=cluster[0]), cluster[1]
+            initial_cluster, existing = cluster
+            config = replace(config, initial_cluster=initial_cluster)
         joint = SimPeers(self)
         endpoint = Endpoint(process, budgets_of(config).clients)
         try:

@@ -43,8 +43,8 @@ class Network:
         """`delay_s` and `stragglers` are the values without faults."""
         self._random = rnd
         self._usual_delay_s = self.delay_s = delay_s
-        self.loss = 0.0
-        self.repeats = 0.0
+        self.loss = 0.0  # the probability that a packet is lost
+        self.repeats = 0.0  # the probability that it arrives twice
         # The chance that a packet comes much later than it should.
         self._usual_stragglers = self.stragglers = stragglers
         self.straggle_s = 1.0
@@ -130,7 +130,7 @@ class SimLinks:
         assert own.process is not None
         self._process = own.process
         self._urls: dict[int, tuple[str, ...]] = {}
-        self._contacts: dict[int, tuple[float, float]] = {}  # since when, last
+        self._contacts: dict[int, tuple[float, float]] = {}  # by member: connected since, last message
         self._unreachable: dict[int, None] = {}
         self._refusals: dict[int, Refusals] = {}
         self._stopped = False
@@ -331,6 +331,7 @@ class SimLinks:
         self._member.driver.report_snapshot(member_id, ok)
 
     def active_since(self, member_id: int) -> float:
+        """Since when messages of the member have arrived without a long silence; 0 if it is not connected."""
         since, last = self._contacts.get(member_id, (0.0, 0.0))
         return since if since and self._process.time() - last <= SILENCE_S else 0.0
 

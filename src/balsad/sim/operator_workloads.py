@@ -48,7 +48,7 @@ class MembershipWorkload(Workload):
             learners = [member for member in members if member.isLearner]
             # Neither of two voters can be removed safely: if the other one goes down before it learns that this was
             # committed, it waits for ever for the removed one's vote. Source: etcd's raft, README.
-            leaving = members if len(members) - len(learners) > 2 else learners
+            removable = members if len(members) - len(learners) > 2 else learners
             roll = rnd.random()
             if learners and roll < 0.35:
                 await self._promote(rnd.choice(learners))
@@ -56,21 +56,21 @@ class MembershipWorkload(Workload):
                 await self._add(is_learner=rnd.random() < 0.5)
             elif roll < 0.65:
                 await self._move(rnd.choice(members))
-            elif leaving and roll < 0.85:
-                await self._remove(rnd.choice(leaving))
-            elif leaving:
-                await self._replace(rnd.choice(leaving))
+            elif removable and roll < 0.85:
+                await self._remove(rnd.choice(removable))
+            elif removable:
+                await self._replace(rnd.choice(removable))
 
     async def _change(self, method: str, message: bytes) -> Reply:
         machine = self.target()
         response = await self.client.ask(machine, CLUSTER + method, message, CHANGE_S_MAX)
         self.world.note("change", method, machine.name, response.code, response.text)
-        became = "unknown"
+        outcome = "unknown"
         if response.code == OK:
-            became = "done"
+            outcome = "done"
         elif is_refusal(response.code, response.text):
-            became = "refused"
-        kind = f"{method} {became}"
+            outcome = "refused"
+        kind = f"{method} {outcome}"
         self.world.changes[kind] = self.world.changes.get(kind, 0) + 1
         return response
 

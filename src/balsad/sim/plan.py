@@ -11,13 +11,13 @@ class Plan:
     """Settings of a run; times are averages in simulated seconds."""
 
     members: int = 1  # number of initial members
-    clients: int = 4
-    readers: int = 0
+    clients: int = 4  # they read and write keys
+    readers: int = 0  # clients that only read
     lease_clients: int = 2
     watchers: int = 3
     keys: int = 6  # number of keys that clients write concurrently
     seconds: float = 15.0  # duration of the faults
-    think_s: float = 0.15
+    think_s: float = 0.15  # a client's pause between two requests
     timeout_s: float = 8.0  # timeout of a client's request
     fault_every_s: float = 2.0
     change_every_s: float = 0.0  # interval between membership changes; 0: no changes

@@ -168,8 +168,8 @@ def encode(request: Request) -> bytes:
 # From the wire.
 
 
-def key_value(found: kv_pb2.KeyValue) -> KeyValue:
-    return KeyValue(found.key, found.value, found.create_revision, found.mod_revision, found.version, found.lease)
+def key_value(kv: kv_pb2.KeyValue) -> KeyValue:
+    return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
 
 
 def _result(response: Any) -> Any:
@@ -180,7 +180,7 @@ def _result(response: Any) -> Any:
             return DeleteResult(response.deleted, tuple(key_value(kv) for kv in response.prev_kvs))
         case rpc_pb2.RangeResponse():
             return RangeResult(tuple(key_value(kv) for kv in response.kvs), response.count)
-    results = tuple(_result(getattr(kv, kv.WhichOneof("response"))) for kv in response.responses)
+    results = tuple(_result(getattr(part, part.WhichOneof("response"))) for part in response.responses)
     return TxnResult(response.succeeded, results)
 
 

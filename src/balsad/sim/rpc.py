@@ -77,8 +77,8 @@ class SimCall(Call):
         self.endpoint = endpoint
         self.responses = responses
         self.line = line
-        self.arrives_last = 0.0
-        self.reads = True
+        self.arrives_last = 0.0  # when the last response arrives at the client; later ones do not overtake it
+        self.reads = True  # False while the client has stopped reading
         self._unread: list[Callable[[], None]] = []
 
     @property
@@ -111,7 +111,7 @@ class SimCall(Call):
         self.send(head + bytes(body))
 
     def begin_pieces(self, length: int) -> None:
-        self.send_used = length
+        self.send_used = length  # there is no window here, so this keeps the length for `end_pieces`
 
     def send_piece(self, data: bytes, start: int) -> int:
         # Each piece takes time, so that compactions and snapshots come in between.

@@ -27,12 +27,13 @@ class SimWaiter:
         self._disk = disk
         self._process = process
         self._random = rnd
-        self._file: File | None = None
+        self._file: File | None = None  # the current WAL segment
+        # The last operation: when it ends, how long it takes, its effect until that has happened, and its error.
         self._ends = 0.0
         self._seconds = 0.0
         self._work: Callable[[], None] | None = None
         self._failed = ""
-        self._responded = False
+        self._responded = False  # it has ended, and `result` was not called yet
         self._closed = False
 
     def fileno(self) -> int:
@@ -48,9 +49,10 @@ class SimWaiter:
         file = self._file
         assert file is not None
         count = len(file.unsynced)
-        self._begin(lambda: self._sync(file, count), 1)
+        self._begin(lambda: self._sync(file, count), syncs=1)
 
     def cut(self, fd: int, directory_fd: int, old_path: str, new_path: str) -> None:
+        """Switch to the segment `fd`: sync both segments, rename the new one, and sync the directory."""
         old, new = self._file, self._disk.file_of(fd)
         directory = self._disk.directory_of(directory_fd)
         assert old is not None
@@ -64,14 +66,14 @@ class SimWaiter:
                 directory.sync()
             self._file = new
 
-        self._begin(work, 3)
+        self._begin(work, syncs=3)
 
     def _sync(self, file: File, count: int) -> None:
         if not self._disk.volume.lies:
             file.sync(count)
 
     def nudge(self) -> None:
-        self._begin(lambda: None, 0)
+        self._begin(lambda: None, syncs=0)
 
     def _begin(self, work: Callable[[], None], syncs: int) -> None:
         volume, process = self._disk.volume, self._process
@@ -113,6 +115,7 @@ class SimWaiter:
                 pass
 
     def result(self, path: str) -> float:
+        """Wait for the last operation; returns its duration in seconds. Raises: StorageError."""
         process = self._process
         if self._work is not None:
             process.spend(max(0.0, self._ends - process.now))

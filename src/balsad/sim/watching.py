@@ -80,7 +80,7 @@ class _Stream:
             self._parts += events
             return
         events, self._parts = self._parts + events, []
-        session.messages.append(WatchMessage(now, response.header.revision, tuple(events), not events))
+        session.messages.append(WatchMessage(now, response.header.revision, tuple(events), is_progress=not events))
 
     def on_end(self, code: int, text: str) -> None:
         self._end(text or f"code {code}")
@@ -116,6 +116,7 @@ class Watcher:
             await self.client.sleep(self.random.uniform(0.01, 0.5))
 
     async def _session(self) -> None:
+        """Run one watch on one stream until it ends, and record it in the history."""
         machine = self._choose()
         session = WatchSession(
             self.client.name,

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from balsad.sim.machine import Machine
     from balsad.sim.world import World
 
+# The keys: written one by one, two that are written together, and those that are attached to leases.
 SINGLES: Final = tuple(b"k/%d" % number for number in range(6))
 PAIR: Final = (b"p/left", b"p/right")
 LEASED: Final = tuple(b"l/%d" % number for number in range(8))
@@ -61,6 +62,7 @@ class Workload:
         """Send requests until the run is over."""
 
     async def do(self, request: Request, machine: Machine | None = None) -> Operation:
+        """Send a request, by default to `target`, and record it with its outcome in the history."""
         machine = machine or self.target()
         history = self.world.history
         operation = Operation(len(history.operations), self.client.name, machine.name, request, self.client.now)
@@ -89,6 +91,7 @@ class KeyWorkload(Workload):
         self._last_revision = 1
 
     def _value(self) -> bytes:
+        """A value to put. It is unique unless it is empty, so that the checker can tell which put a read has seen."""
         self._written += 1
         mark = b"%s:%d" % (self.client.name.encode(), self._written)
         roll = self.random.random()
@@ -153,6 +156,7 @@ class KeyWorkload(Workload):
         return Txn((), (Put(left, value, wants_previous=True), Put(right, value)))
 
     def _learn(self, operation: Operation) -> None:
+        """Remember the revision and the keys that a response has shown, for later compares."""
         self._last_revision = max(self._last_revision, operation.revision)
         request, result = operation.request, operation.result
         results = result.results if isinstance(result, TxnResult) else (result,)

@@ -63,8 +63,22 @@ class World:
         self.is_closed = False  # watchers stop as well
         self._trace = hashlib.blake2b(digest_size=16)
         self.listeners: list[Callable[[str], None]] = []
-        self.faults: dict[str, int] = {}
-        self.changes: dict[str, int] = {}
+        self.faults: dict[str, int] = {}  # counts by kind, for the report
+        self.changes: dict[str, int] = {}  # the same for membership changes
+
+        self._choices = self._choose_settings()
+        self.machines: list[Machine] = []
+        self._by_url: dict[str, Machine] = {}
+        names = [f"m{number + 1}" for number in range(self.plan.members)]
+        initial = ",".join(f"{name}=http://{name}:2380" for name in names)
+        for name in names:
+            self._install(name, {**self._choices, "initial_cluster": initial})
+        self.clients: list[Client] = []
+        self.watchers: list[Watcher] = []
+        self._busy = 0  # workloads that have not ended
+
+    def _choose_settings(self) -> dict[str, Any]:
+        """The fields of ServerConfig for all members: random, unless the plan sets them."""
         setting = self._chances("setting")
         choices: dict[str, Any] = {
             "snapshot_count": setting.choice((20, 100, 100_000)),
@@ -92,18 +106,10 @@ class World:
         if self.plan.pre_vote is not None:
             choices["pre_vote"] = self.plan.pre_vote
         choices |= dict(self.plan.settings)
-        self._choices = choices
-        self.machines: list[Machine] = []
-        self._by_url: dict[str, Machine] = {}
-        names = [f"m{number + 1}" for number in range(self.plan.members)]
-        initial = ",".join(f"{name}=http://{name}:2380" for name in names)
-        for name in names:
-            self._install(name, {**choices, "initial_cluster": initial})
-        self.clients: list[Client] = []
-        self.watchers: list[Watcher] = []
-        self._busy = 0
+        return choices
 
     def _chances(self, purpose: str) -> random.Random:
+        """A random source for one purpose, so that more draws for one do not change the others."""
         return random.Random(f"{self.seed} {purpose}")
 
     def _install(self, name: str, choices: dict[str, Any]) -> Machine:
@@ -138,6 +144,7 @@ class World:
     # Callbacks from the simulated components.
 
     def note(self, what: str, *facts: object) -> None:
+        """Add an event to the trace, and pass it to the listeners."""
         line = f"{self.timeline.now:.9f} {what} {facts}"
         self._trace.update(line.encode())
         for listener in self.listeners:
@@ -246,6 +253,7 @@ class World:
 
     def _start_clients(self) -> None:
         plan = self.plan
+        # The first letter of the clients' names, their number, and their workload.
         workloads: tuple[tuple[str, int, type[Workload]], ...] = (
             ("c", plan.clients, KeyWorkload),
             ("r", plan.readers, ReadWorkload),
@@ -309,6 +317,7 @@ class World:
         )
 
     def _wait(self, done: Callable[[], bool], seconds: float) -> bool:
+        """Run until `done` is true, restarting machines that are down; False if it is not within `seconds`."""
         end = self.timeline.now + seconds
         while self.timeline.now < end:
             self.timeline.run(self.timeline.now + 0.25)
@@ -342,6 +351,7 @@ class World:
         self.history.ended = self.timeline.now
 
     async def _question(self, client: Client) -> None:
+        """Check that the members agree on membership and authentication, and record the final state of each."""
         workload = Workload(self, client, self._chances("last"))
         everything = Range(b"\0", b"\0")
         leader = self.leader()

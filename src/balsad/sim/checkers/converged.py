@@ -12,9 +12,9 @@ def check_converged(history: History) -> list[str]:
     first = history.finals[0]
     for other in history.finals[1:]:
         for field in ("revision", "compact_revision", "hash", "kvs"):
-            here, theirs = getattr(first, field), getattr(other, field)
-            if here != theirs:
-                wrong.append(f"{field}: {first.machine} has {here}, {other.machine} {theirs}")
+            first_value, other_value = getattr(first, field), getattr(other, field)
+            if first_value != other_value:
+                wrong.append(f"{field}: {first.machine} has {first_value}, {other.machine} {other_value}")
         if sorted(first.leases) != sorted(other.leases):
             wrong.append(f"leases: {first.machine} has {first.leases}, {other.machine} {other.leases}")
     return wrong

@@ -1,8 +1,6 @@
 """Model of etcd's keys as plain values: a subset of the keys at one revision, and the effect of a request on it.
 
-    State   the revision of the last write to these keys, the last revision known to have been
-            reached, each key's KeyValue or None, the revision of its last deletion, what it
-            was before it last changed, and the leases whose end took keys
+The linearizability checker searches through these states. An example:
 
 put a=1 at revision 2, put a=2 at 3: value 2, create 2, mod 3, version 2. Delete at 4: None. put a=3
 at 5: value 3, create 5, mod 5, version 1.
@@ -32,15 +30,23 @@ from balsad.sim.requests import (
 )
 
 Kvs = tuple[KeyValue | None, ...]
+"""One item for each key of a `Part`, in the order of `Part.keys`; None if the key does not exist."""
 
 
 class State(NamedTuple):
+    """The keys of a `Part` at one point of a linear order."""
+
     written: int
+    """The revision of the last write to these keys."""
     reached: int
+    """The highest revision that the whole store is known to have reached."""
     kvs: Kvs
     deleted: tuple[int, ...]
+    """For each key, the revision of its last deletion; 0 if there was none."""
     previous: Kvs
+    """Each key as it was before its last change."""
     ended: frozenset[int] = frozenset()
+    """Leases that are known to have expired or been revoked."""
 
     def write(self, revision: int, kvs: Kvs, ended: frozenset[int] | None = None) -> State:
         """The state after a write made `revision`."""
@@ -141,6 +147,7 @@ class Part:
     # Results, reduced to these keys.
 
     def project(self, result: Result) -> Result:
+        """The result with only those keys in its ranges that belong to this part."""
         match result:
             case PutResult():
                 return result

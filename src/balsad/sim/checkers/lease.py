@@ -40,16 +40,16 @@ Gone = dict[bytes, tuple[int, float]]
 
 def _ends(history: History, truth: Truth) -> dict[int, Gone]:
     """The deletions of leases' keys that watches reported, except those by clients."""
-    claimed = {
+    client_write_revisions = {
         operation.revision
         for operation in history.operations
         if operation.outcome == DONE and operation.result is not None and is_write(operation.request, operation.result)
     }
-    doubtful = [operation.request for operation in history.operations if operation.outcome == UNKNOWN]
-    last: dict[bytes, dict[int, KeyValue | None]] = {}
+    indeterminate = [operation.request for operation in history.operations if operation.outcome == UNKNOWN]
+    changes_by_key: dict[bytes, dict[int, KeyValue | None]] = {}
     for revision in sorted(truth.events):
         for key, kv in truth.events[revision].items():
-            last.setdefault(key, {})[revision] = kv
+            changes_by_key.setdefault(key, {})[revision] = kv
     ends: dict[int, Gone] = {}
     for watch in history.watches:
         for message in watch.messages:
@@ -57,9 +57,9 @@ def _ends(history: History, truth: Truth) -> dict[int, Gone]:
                 if not event.is_delete:
                     continue
                 key, revision = event.kv.key, event.kv.mod
-                if revision in claimed or any(_may_delete(request, key) for request in doubtful):
+                if revision in client_write_revisions or any(_may_delete(request, key) for request in indeterminate):
                     continue
-                before = [kv for at, kv in last.get(key, {}).items() if at < revision]
+                before = [kv for at, kv in changes_by_key.get(key, {}).items() if at < revision]
                 kv = before[-1] if before else None
                 if kv is None or not kv.lease:
                     continue
@@ -81,6 +81,7 @@ def _may_delete(request: Request, key: bytes) -> bool:
 
 
 def _check_end(history: History, lease: int, steps: list[LeaseStep], gone: Gone) -> Iterator[str]:
+    """Find a lease whose keys were not deleted at one revision, or that ended before its promised time."""
     revisions = sorted({revision for revision, _ in gone.values()})
     if len(revisions) > 1:
         yield f"lease {lease} lost its keys one after the other: {gone}"
@@ -110,6 +111,7 @@ def _check_renewals(history: History, lease: int, steps: list[LeaseStep]) -> Ite
 
 
 def _check_responses(lease: int, steps: list[LeaseStep], truth: Truth) -> Iterator[str]:
+    """Find wrong responses: too short a TTL, a lease that returns after its end, or keys that it never had."""
     known_gone = float("inf")
     for step in sorted(steps, key=_by_call):
         if step.outcome != DONE:

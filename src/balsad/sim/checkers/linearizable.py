@@ -4,6 +4,9 @@ Responses have revisions, so the order of completed operations is known. The sea
 writes (those without a response) and the ends of leases, each at a revision that no completed write has claimed. Reads
 of the past, serializable reads and watch events show the state at a revision, whatever their own time.
 
+A revision is claimed if a completed write has reported it, and free otherwise. The keys are divided into parts that no
+write connects, and each part is searched on its own (`search`).
+
 The result is the ground truth for the other checkers: every event of every revision.
 """
 
@@ -11,7 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from balsad.sim.checkers.keyspace import Part, State, is_write, named_keys, written_keys
@@ -77,7 +80,7 @@ class Truth:
     def __init__(self) -> None:
         self.events: dict[int, dict[bytes, KeyValue | None]] = {}
         self.sure: set[tuple[int, bytes]] = set()
-        self.keys: set[bytes] = set()  # of which it is known
+        self.keys: set[bytes] = set()  # the keys for which an order was found
 
     def add(self, revision: int, key: bytes, kv: KeyValue | None) -> None:
         self.events.setdefault(revision, {})[key] = kv
@@ -117,10 +120,10 @@ def _check_order(history: History) -> list[str]:
     done = [
         operation for operation in history.operations if operation.outcome == DONE and not _is_stale(operation.request)
     ]
-    moments = sorted(
-        [(operation.invoked, 1, operation.number, operation) for operation in done]
-        + [(operation.returned, 0, operation.number, operation) for operation in done]
-    )
+    # At equal times, returns sort before calls.
+    calls = [(operation.invoked, True, operation.number, operation) for operation in done]
+    returns = [(operation.returned, False, operation.number, operation) for operation in done]
+    moments = sorted(calls + returns)
     wrong: list[str] = []
     highest: Operation | None = None
     writers: dict[int, Operation] = {}
@@ -222,6 +225,7 @@ def _check_part(
     values: dict[tuple[bytes, bytes], set[int]],
     truth: Truth,
 ) -> list[str]:
+    """Search for an order of all that concerns these keys, and add it to `truth`. Returns the violations."""
     items: list[Item[What]] = []
     leases = {
         operation.request.lease
@@ -240,26 +244,40 @@ def _check_part(
 
     verdict = search(items, part.empty(), step)
     if verdict.is_linearizable:
-        truth.keys.update(part.keys)
-        before = part.empty().kvs
-        for item, state in verdict.order:
-            assert isinstance(state, State)
-            what = item.operation
-            for key, was, now in zip(part.keys, before, state.kvs, strict=True):
-                if was != now:
-                    truth.add(state.written, key, now)
-                    if isinstance(what, Known):
-                        truth.sure.add((state.written, key))
-                if isinstance(what, Known) and now is not None and _is_shown(what, key):
-                    truth.sure.add((now.mod, key))
-            if isinstance(what, Seen):
-                truth.sure.add((what.revision, what.key))
-            before = state.kvs
+        _record_order(truth, part, verdict.order)
         return []
     names = b", ".join(part.keys).decode("latin-1")
     if verdict.gave_up:
         return [f"no order found for {names} in a reasonable time; stuck at {_name(verdict.stuck)}"]
     return [f"no order explains what was seen of {names}; stuck at {_name(verdict.stuck)}"]
+
+
+def _record_order(truth: Truth, part: Part, order: list[tuple[Item[What], Hashable]]) -> None:
+    """Add the changes of a valid order to `truth`, and mark those that a client has observed as sure."""
+    truth.keys.update(part.keys)
+    before = part.empty().kvs
+    for item, state in order:
+        assert isinstance(state, State)
+        what = item.operation
+        for key, was, now in zip(part.keys, before, state.kvs, strict=True):
+            if was != now:
+                truth.add(state.written, key, now)
+                if isinstance(what, Known):
+                    truth.sure.add((state.written, key))
+            if isinstance(what, Known) and now is not None and _is_shown(what, key):
+                truth.sure.add((now.mod, key))
+        if isinstance(what, Seen):
+            truth.sure.add((what.revision, what.key))
+        before = state.kvs
+
+
+def _write_rank(revision: int) -> int:
+    """The position of a write in the known order: before the reads of its revision."""
+    return 2 * revision
+
+
+def _read_rank(revision: int) -> int:
+    return 2 * revision + 1
 
 
 def _name(item: Item[What] | None) -> str:
@@ -275,6 +293,7 @@ def _is_shown(known: Known, key: bytes) -> bool:
 
 
 def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], set[int]]) -> Iterator[Item[What]]:
+    """The search items of one operation for these keys. A read that may be stale counts as invoked at time 0."""
     request, result = operation.request, operation.result
     if operation.outcome == REFUSED:
         return
@@ -284,9 +303,9 @@ def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], s
             seen = {at for put in _puts(request) for at in values.get((put.key, put.value), ())}
             if len(seen) == 1:
                 revision = min(seen)
-                yield Item(Found(str(operation), request, revision), operation.invoked, NEVER, 2 * revision)
+                yield Item(Found(str(operation), request, revision), operation.invoked, NEVER, _write_rank(revision))
             else:
-                yield Item(Lost(str(operation), request), operation.invoked, NEVER, None, False)
+                yield Item(Lost(str(operation), request), operation.invoked, NEVER, must_be=False)
         return
     assert result is not None
     revision = operation.revision
@@ -296,14 +315,15 @@ def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], s
         assert isinstance(result, RangeResult)
         projected = part.project(result)
         if request.revision:
-            known = Known(str(operation), request, request.revision, projected, False)
-            yield Item(known, 0.0, operation.returned, 2 * request.revision + 1)
+            known = Known(str(operation), request, request.revision, projected, is_write=False)
+            yield Item(known, 0.0, operation.returned, _read_rank(request.revision))
         else:
-            known = Known(str(operation), request, revision, projected, False)
+            known = Known(str(operation), request, revision, projected, is_write=False)
             called = 0.0 if request.serializable else operation.invoked
-            yield Item(known, called, operation.returned, 2 * revision + 1)
+            yield Item(known, called, operation.returned, _read_rank(revision))
         return
     if isinstance(request, Txn) and not written_keys(request, list(_all_keys(request))):
+        # A read-only transaction may span several parts: each of its ranges is an item.
         assert isinstance(result, TxnResult)
         for op_request, op_result in zip(
             request.success if result.succeeded else request.failure, result.results, strict=True
@@ -313,13 +333,15 @@ def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], s
                 and isinstance(op_result, RangeResult)
                 and part.touches(op_request.key, op_request.end)
             ):
-                known = Known(str(operation), op_request, revision, part.project(op_result), False)
-                yield Item(known, operation.invoked, operation.returned, 2 * revision + 1)
+                known = Known(str(operation), op_request, revision, part.project(op_result), is_write=False)
+                yield Item(known, operation.invoked, operation.returned, _read_rank(revision))
         return
     if any(key in part for key in tied):
         writes = is_write(request, result)
         known = Known(str(operation), request, revision, part.project(result), writes)
-        yield Item(known, operation.invoked, operation.returned, 2 * revision + (not writes))
+        yield Item(
+            known, operation.invoked, operation.returned, _write_rank(revision) if writes else _read_rank(revision)
+        )
 
 
 def _puts(request: Request) -> list[Put]:
@@ -334,7 +356,7 @@ def _all_keys(request: Request) -> set[bytes]:
 
 def _lease_items(step: LeaseStep, claimed: set[int]) -> Iterator[Item[What]]:
     if step.kind == "grant" and step.outcome != REFUSED:
-        yield Item(Ended(step.lease), step.invoked, NEVER, None, False)
+        yield Item(Ended(step.lease), step.invoked, NEVER, must_be=False)
     elif step.kind == "revoke" and step.outcome == DONE and step.revision not in claimed:
         # If the lease had keys, they were deleted at the reported revision. Otherwise that revision belongs to another
         # operation, possibly another revocation, so this one has no rank.
@@ -361,10 +383,11 @@ def _seen_items(history: History, part: Part) -> Iterator[Item[What]]:
                     earliest[place] = min(earliest.get(place, NEVER), message.at)
                     seen.setdefault(place, Seen(str(watch), previous.mod, previous.key, previous))
     for place, what in seen.items():
-        yield Item(what, 0.0, earliest[place], 2 * what.revision + 1)
+        yield Item(what, 0.0, earliest[place], _read_rank(what.revision))
 
 
 def _step(part: Part, free: list[int], state: State, what: What, next_rank: int | None) -> Iterator[State]:
+    """The states that can follow if `what` takes effect next; none if it contradicts `state`."""
     match what:
         case Known():
             revision = what.revision
@@ -387,7 +410,7 @@ def _step(part: Part, free: list[int], state: State, what: What, next_rank: int 
             if kvs != state.kvs:
                 if what.revision in _free_for(free, state, next_rank):
                     yield state.write(what.revision, kvs, ended)
-            elif state.reached <= what.revision and (next_rank is None or next_rank > 2 * what.revision):
+            elif state.reached <= what.revision and (next_rank is None or next_rank > _write_rank(what.revision)):
                 yield state.reach(what.revision)._replace(ended=ended)
         case Ended():
             kvs = part.expire(state.kvs, what.lease)

@@ -62,12 +62,17 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
     returns = [NEVER] * (len(ranked) + 1)
     for at in range(len(ranked) - 1, -1, -1):
         returns[at] = min(returns[at + 1], ranked[at].returned)
-    wanted = sum(1 << at for at, item in enumerate(free) if item.must_be)
+    required_mask = sum(1 << at for at, item in enumerate(free) if item.must_be)
     certain = [(at, item) for at, item in enumerate(free) if item.must_be]
     # Newest first: an operation that was pending for long usually had no effect.
-    doubtful = [(at, item) for at, item in enumerate(free) if not item.must_be][::-1]
+    optional = [(at, item) for at, item in enumerate(free) if not item.must_be][::-1]
 
     def successors(place: int, used: int, state: S) -> Iterator[tuple[int, int, S, Item[O]]]:
+        """The operations that can come next, each after the `place`, `used` and state that it leads to.
+
+        `place` is the number of ranked operations in the order so far; bit i of `used` says that `free[i]` is in it.
+        """
+        # No operation that was invoked after the earliest return of a remaining one can come next.
         deadline = returns[place]
         for at, item in enumerate(free):
             if not used >> at & 1 and item.returned < deadline:
@@ -85,7 +90,7 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
                     yield place, used | 1 << at, after, item
         # Try optional operations last, as they are usually not needed; among them, first those that help the next one.
         later: list[tuple[int, int, S, Item[O]]] = []
-        for at, item in doubtful:
+        for at, item in optional:
             if item.invoked > deadline or used >> at & 1:
                 continue
             for after in step(state, item.operation, next_rank):
@@ -99,13 +104,14 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
                     later.append(successor)
         yield from later
 
+    # Depth first. `order` is the path to the top of `stack`; `farthest` is the most ranked operations on any path.
     seen: set[tuple[int, int, S]] = {(0, 0, initial)}
     stack = [successors(0, 0, initial)]
     order: list[tuple[Item[O], Hashable]] = []
     farthest = 0
     place = used = 0
     steps = 0
-    if not ranked and not wanted:
+    if not ranked and not required_mask:
         return Verdict(True)
     while stack:
         successor = next(stack[-1], None)
@@ -124,7 +130,7 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
         seen.add(key)
         order.append((item, state))
         farthest = max(farthest, place)
-        if place == len(ranked) and used & wanted == wanted:
+        if place == len(ranked) and used & required_mask == required_mask:
             return Verdict(True, order)
         stack.append(successors(place, used, state))
     if farthest < len(ranked):

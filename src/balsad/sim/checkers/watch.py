@@ -51,19 +51,21 @@ class _WatchChecker:
         yield from self._check_end(watch)
 
     def _check_messages(self, watch: WatchSession) -> Iterator[str]:
-        last = watch.first_revision - 1
-        here = 0  # A lagging member may be behind the start of the watch, but not behind a revision that it reported.
+        complete_up_to = watch.first_revision - 1
+        reported_revision = (
+            0  # A lagging member may be behind the start of the watch, but not behind a revision that it reported.
+        )
         for message in watch.messages:
             if message.is_progress:
-                if message.revision < here:
-                    yield f"progress at {message.revision} after {here} was told"
+                if message.revision < reported_revision:
+                    yield f"progress at {message.revision} after {reported_revision} was told"
                 # All later events must have a higher revision.
-                here = max(here, message.revision)
-                last = max(last, message.revision)
+                reported_revision = max(reported_revision, message.revision)
+                complete_up_to = max(complete_up_to, message.revision)
                 continue
             begins = message.events[0].kv.mod
-            if begins <= last:
-                yield f"an event of revision {begins} when {last} was told already"
+            if begins <= complete_up_to:
+                yield f"an event of revision {begins} when {complete_up_to} was told already"
             delivered: set[tuple[int, bytes]] = set()
             before = begins
             for event in message.events:
@@ -75,9 +77,9 @@ class _WatchChecker:
                 delivered.add((kv.mod, kv.key))
                 before = kv.mod
                 yield from self._check_event(watch, event, message.at)
-            here = last = max(last, before)
-            if message.revision < last:
-                yield f"a header of revision {message.revision} over events of {last}"
+            reported_revision = complete_up_to = max(complete_up_to, before)
+            if message.revision < complete_up_to:
+                yield f"a header of revision {message.revision} over events of {complete_up_to}"
 
     def _check_event(self, watch: WatchSession, event: WatchEvent, at: float) -> Iterator[str]:
         kv = event.kv
@@ -115,6 +117,7 @@ class _WatchChecker:
         )
 
     def _check_gaps(self, watch: WatchSession) -> Iterator[str]:
+        """Find the first change that certainly happened, and that the watch has passed without delivering it."""
         delivered = {(event.kv.mod, event.kv.key) for message in watch.messages for event in message.events}
         last_seen = watch.first_revision - 1
         for message in watch.messages:
@@ -124,12 +127,13 @@ class _WatchChecker:
             last_seen = max(last_seen, max(final.revision for final in self._history.finals))
         for revision in range(watch.first_revision, last_seen + 1):
             for key in self._truth.events.get(revision, ()):
-                here = revision, key
-                if here in self._truth.sure and covers(watch.key, watch.end, key) and here not in delivered:
+                change = revision, key
+                if change in self._truth.sure and covers(watch.key, watch.end, key) and change not in delivered:
                     yield f"{key!r} at {revision} was left out, though {last_seen} was heard of"
                     return
 
     def _check_end(self, watch: WatchSession) -> Iterator[str]:
+        """A member may cancel a watch only for a requested compaction that removed events which the watch needs."""
         if not watch.is_canceled:
             return
         if not watch.compact_revision:
