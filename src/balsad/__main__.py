@@ -85,11 +85,12 @@ def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
     _log_notes(loaded.notes_after)
     _log_notes([build_info.form_note()])
     try:
-        found = _inspect_data_dir(config.data_dir)
+        data_dir_kind = _inspect_data_dir(config.data_dir)
         check_start(config)
         # An existing data dir determines the mode; the flag applies only to an empty one.
+        is_proxy = data_dir_kind == "proxy" if data_dir_kind else config.proxy != "off"
         try:
-            return _serve(config, is_proxy=found == "proxy" or (not found and config.proxy != "off"))
+            return _serve(config, is_proxy=is_proxy)
         except ClusterFullError:
             return _serve(config, is_proxy=True)
     except (StartError, OSError) as problem_found:
@@ -98,6 +99,7 @@ def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
             _log.critical(problem_found.headline, extra={"error": reason})
             return 1
         _log.warning("failed to start etcd", extra={"error": reason})
+        # etcd logs this message for any failed start.
         _log.critical("discovery failed", extra={"error": reason})
         return 1
 

@@ -146,6 +146,7 @@ async def run(
                 if ready is not None:
                     ready()
                 await outcome.wait()
+            # The member was removed from the cluster: shut down as after a cancellation, and return normally.
             raise asyncio.CancelledError
     except asyncio.CancelledError:
         if not outcome.is_removed:
@@ -155,23 +156,27 @@ async def run(
 @contextlib.asynccontextmanager
 async def _ended(member: Member, peers: MemberPeers, servers: _Servers) -> AsyncIterator[None]:
     """Stop the member normally when cancelled. After a failure write nothing more, as memory and disk may differ."""
-    in_order = False
-    whose = {"name": member.config.name, "data-dir": member.config.data_dir}
+    is_graceful = False
+    log_fields = {"name": member.config.name, "data-dir": member.config.data_dir}
 
     async def shut_down() -> None:
-        await (servers.drain(DRAIN_S, member.hand_over) if in_order else servers.drain(0))
-        await (member.stop() if in_order else member.abandon())
+        if is_graceful:
+            await servers.drain(DRAIN_S, member.hand_over)
+            await member.stop()
+        else:
+            await servers.drain(0)
+            await member.abandon()
         peers.stop()
         servers.peers.close()
         await peers.links.wait_closed()
-        if in_order:
-            log.info("closed etcd server", extra=whose)
+        if is_graceful:
+            log.info("closed etcd server", extra=log_fields)
 
     try:
         yield
     except asyncio.CancelledError:
-        in_order = True
-        log.info("closing etcd server", extra=whose)
+        is_graceful = True
+        log.info("closing etcd server", extra=log_fields)
         raise
     finally:
         # A removed member is often stopped while it shuts down. That cancellation must not leave its files open.
@@ -232,7 +237,11 @@ def _by_address(urls: tuple[Url, ...]) -> list[Url]:
 
 
 class _Servers:
-    """The servers for clients and other members."""
+    """The servers for clients and other members.
+
+    `grpc` serves the client URLs, `pages` plain HTTP (it is `grpc` without --listen-client-http-urls), `metrics` the
+    metrics URLs and `ui` the web UI. They share one client budget.
+    """
 
     peers: PeerListener
 
