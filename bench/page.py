@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from typing import Final, NamedTuple
 
 from bench.cells.kubernetes import WRITES_IN_FLIGHT
-from bench.cells.stress import POD_BYTES
 from bench.harness.contenders import COMPILED, ETCD, UNCOMPILED
 from bench.reports import published
 from bench.reports.documents import Documents, Row, RunError, format_ratio, markdown_table, publish, with_range
@@ -35,38 +33,22 @@ KUBERNETES_FIGURES: Final = (
     ("an API server's first list of everything, by RangeStream, s", "streamed_list_s"),
     ("peak anonymous memory of a member, MiB", "peak_anon_mib"),
 )
-STRESS_FIGURES: Final = (
-    ("completed updates per s", "puts_per_s"),
-    ("p99 of updates before the defragmentation, ms", "p99_before_ms"),
-    ("p99 of updates during the defragmentation, ms", "p99_during_ms"),
-    ("p99 of single reads, ms", "probe_p99_ms"),
-    ("defragmentation, s", "took_s"),
-    ("failed requests, and lists overtaken by a compaction", "failed"),
-    ("CPU time, s", "cpu_s"),
-    ("peak anonymous memory, MiB", "peak_anon_mib"),
-)
 
 
 class Run:
     """Results by cell. A cell that was repeated counts with its last result."""
 
     def __init__(self, rows: Iterable[Row]) -> None:
-        self._cells: dict[tuple[str, int], dict[str, Row]] = {}
+        self._cells: dict[str, dict[str, Row]] = {}
         for row in rows:
-            size = row["conditions"]["control_plane"] if row["group"] == "kubernetes" else row["conditions"]
-            key = f"{row['group']}: {row['cell']}", size["pods"]
-            self._cells.setdefault(key, {})[row["form"]] = row
+            self._cells.setdefault(f"{row['group']}: {row['cell']}", {})[row["form"]] = row
 
-    def sizes(self, line: Line) -> list[dict[str, Row]]:
-        """A cell's rows by build, for each number of pods that it was measured with."""
-        return [rows_by_build for (cell, _), rows_by_build in sorted(self._cells.items()) if cell == line.cell]
+    def has(self, line: Line) -> bool:
+        return line.cell in self._cells
 
     def results(self, line: Line) -> dict[str, Row]:
-        """Raises RunError."""
-        first, *others = self.sizes(line)
-        if others:
-            raise RunError(f"{line.cell}: the results have several sizes, and its table shows only one")
-        return first
+        """A cell's rows by build."""
+        return self._cells[line.cell]
 
     def conditions(self, line: Line) -> Row:
         return _conditions(self.results(line))
@@ -128,25 +110,15 @@ def _value_table(title: str, comparisons: Sequence[Comparison]) -> str:
     return markdown_table([title, "Compiled", ETCD, "Ratio"], rows)
 
 
-def _describe_pods(rows_by_build: dict[str, Row]) -> str:
-    pods = _conditions(rows_by_build)["pods"]
-    return f"{pods:,} pods ({pods * POD_BYTES / 2**30:.1f} GiB)"
-
-
 def _kubernetes(run: Run) -> str:
-    older, newer = published.KUBERNETES
-    size = run.conditions(older)["control_plane"]
-    if size != run.conditions(newer)["control_plane"]:
-        raise RunError(f"measure {older.label} and {newer.label} with the same --control-plane")
-    rows = []
-    for label, figure in KUBERNETES_FIGURES:
-        first, second = (Comparison(label, run.results(line), figure) for line in (older, newer))
-        rows.append([label, first.value(COMPILED), first.etcd_value(), first.ratio(), second.ratio()])
+    line = published.KUBERNETES
+    size = run.conditions(line)["control_plane"]
+    rows = [Comparison(label, run.results(line), figure) for label, figure in KUBERNETES_FIGURES]
     return (
         f"{size['pods']:,} pods of 10 kB, {size['nodes']:,} nodes and {size['kinds']} kinds;"
         f" {size['intervals'] * size['interval_s']:g} s at {size['rate']:g} writes per second;"
         f" compactions and full lists every {size['interval_s']:g} s.\n\n"
-    ) + markdown_table([older.label, "Compiled", ETCD, "Ratio", f"Ratio, {newer.label}"], rows)
+    ) + _value_table(line.label, rows)
 
 
 def _require_long_rounds(run: Run, line: Line) -> None:
@@ -162,27 +134,19 @@ def _puts(run: Run) -> str:
     return markdown_table(["One member, 100 clients", "Uncompiled", "Compiled", ETCD, "Ratio, compiled"], cells)
 
 
-def _throughput_cell(run: Run, line: Line, build: str) -> str:
-    rate, cpu = (Comparison(line.label, run.results(line), figure) for figure in ("per_s", "cpu_us"))
-    texts = f"{rate.result(build)['ratio']:.1f}x", f"{cpu.result(build)['ratio']:.2f}x"
-    _require_long_rounds(run, line)
-    return f"{rate.marked(build, texts[0])}, {cpu.marked(build, texts[1])}"
-
-
 def _throughput(run: Run) -> str:
-    one, three = (
-        {line.label: [_throughput_cell(run, line, build) for build in BUILDS] for line in lines}
-        for lines in (published.ONE_MEMBER, published.THREE_MEMBERS)
-    )
-    rows = ([label, *one.get(label, ["", ""]), *three.get(label, ["", ""])] for label in one | three)
-    return markdown_table(["Load", "One member, uncompiled", "Compiled", "Three members, uncompiled", "Compiled"], rows)
+    rows = []
+    for members, lines in (("one member", published.ONE_MEMBER), ("three members", published.THREE_MEMBERS)):
+        for line in lines:
+            _require_long_rounds(run, line)
+            ratios = (Comparison(line.label, run.results(line), figure).ratio() for figure in ("per_s", "cpu_us"))
+            rows.append([f"{members}: {line.label}", *ratios])
+    return markdown_table(["Compiled, as a multiple of etcd's", "Requests per second", "CPU time per request"], rows)
 
 
-def _latency(run: Run) -> str:
-    load = published.NEW_CONNECTIONS
-    rows = [Comparison(f"p99 of {load.label}, ms", run.results(load), "p99_ms")]
-    rows.append(Comparison(published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"))
-    return _value_table("Latency", rows)
+def _failover(run: Run) -> str:
+    line = published.FAILOVER
+    return _value_table("Failover", [Comparison(line.label, run.results(line), "pause_s")])
 
 
 def _old_revisions_and_json(run: Run) -> str:
@@ -196,33 +160,14 @@ def _catching_up(run: Run) -> str:
     return _value_table("Time until current, s", rows)
 
 
-def _stress(run: Run) -> str:
-    return "\n\n".join(
-        _value_table(
-            f"{published.STRESS.label}, {_describe_pods(results)}",
-            [Comparison(label, results, figure) for label, figure in STRESS_FIGURES],
-        )
-        for results in run.sizes(published.STRESS)
-    )
-
-
-def _restart(run: Run) -> str:
-    rows = [
-        Comparison(f"{_describe_pods(results)}, {cache} page cache, s", results, figure)
-        for results in run.sizes(published.RESTART)
-        for cache, figure in (("warm", "restart_s"), ("cold", "cold_restart_s"))
-    ]
-    return _value_table(published.RESTART.label, rows)
-
-
 def _maintenance(run: Run) -> str:
     rows = [Comparison(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
     rows.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
     return _value_table(f"{run.conditions(published.START)['keys']:,} keys of 256 bytes", rows)
 
 
-def _memory(line: Line, run: Run) -> str:
-    rows = [Comparison(line.label, run.results(line), "peak_anon_mib")]
+def _memory(run: Run) -> str:
+    rows = [Comparison(published.MEMORY.label, run.results(published.MEMORY), "peak_anon_mib")]
     return _value_table("Peak anonymous memory under small writes, MiB", rows)
 
 
@@ -235,23 +180,20 @@ class Part(NamedTuple):
 
 
 PARTS: Final = (
-    Part("kubernetes", published.KUBERNETES, [_kubernetes]),
+    Part("kubernetes", [published.KUBERNETES], [_kubernetes]),
     Part("puts", [published.PUT], [_puts]),
-    Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _latency]),
+    Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _failover]),
     Part("old revisions", [*published.OLD_REVISIONS, *published.JSON_TXNS], [_old_revisions_and_json]),
     Part("catching up", published.CATCHING_UP, [_catching_up]),
-    Part("stress", [published.STRESS], [_stress]),
-    Part("restart", [published.RESTART], [_restart]),
     Part("maintenance", published.MAINTENANCE, [_maintenance]),
-    Part("memory", [published.MEMORY], [partial(_memory, published.MEMORY)]),
-    Part("memory of three members", [published.CLUSTER_MEMORY], [partial(_memory, published.CLUSTER_MEMORY)]),
+    Part("memory", [published.MEMORY], [_memory]),
 )
 
 
 def _write_part(documents: Documents, run: Run, part: Part) -> None:
-    if missing := [line.cell for line in part.lines if not run.sizes(line)]:
+    if missing := [line.cell for line in part.lines if not run.has(line)]:
         raise RunError("\n".join([f"the {part.name} table also needs these cells:", *missing]))
-    rows = [row for line in part.lines for results in run.sizes(line) for row in results.values()]
+    rows = [row for line in part.lines for row in run.results(line).values()]
     for condition in ("commit", "interpreter"):
         if len(values := {row["conditions"][condition] for row in rows}) > 1:
             raise RunError(f"the {part.name} results are from several {condition}s: {'; '.join(sorted(values))}")
@@ -267,13 +209,13 @@ def _write_part(documents: Documents, run: Run, part: Part) -> None:
 def render(rows: Iterable[Row]) -> Documents:
     """Raises RunError."""
     run, documents = Run(rows), Documents()
-    parts = [part for part in PARTS if any(map(run.sizes, part.lines))]
+    parts = [part for part in PARTS if any(map(run.has, part.lines))]
     if not parts:
         raise RunError("the file has no published cell; `make bench ARGS='--published --list'` lists them")
     for part in parts:
         _write_part(documents, run, part)
     for (line, figure), headline in published.HEADLINES.items():
-        if run.sizes(line):
+        if run.has(line):
             result = Comparison(line.label, run.results(line), figure).result(COMPILED)
             median, ratios = result["ratio"], result["ratios"]
             cell = with_range(median, ratios, ("{:.2f}" if median < 2 else "{:.1f}").format, "x")

@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import re
 import shutil
 import statistics
 import sys
@@ -30,12 +29,10 @@ from bench.loads.background import background
 from bench.loads.connection import LoadError, call
 from bench.loads.workloads import large_key
 from bench.page import OTHERS_MAX
-from bench.reports.documents import PAGE, Documents, markdown_table
-from bench.run import describe_conditions, parse_arguments
+from bench.reports.documents import markdown_table
 from tests.kit.clusters.clusters import Cluster, cluster
 
 TIMEOUT_S: Final = 600
-_PART: Final = re.compile(r"(<!-- watched-delete -->\n).*?(<!-- end -->)", re.DOTALL)
 
 
 class Result(NamedTuple):
@@ -144,7 +141,6 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--keys", type=int, default=500_000, help="number of keys (default: 500000)")
     parser.add_argument("--rounds", type=int, default=5, help="runs of each server (default: 5)")
     parser.add_argument("--form", action="append", choices=builds, help="measure only this server; may be repeated")
-    parser.add_argument("--write", action="store_true", help=f"write the table into {PAGE}, if the machine was idle")
     options = parser.parse_args(arguments)
     if options.keys < 1 or options.rounds < 1:
         parser.error("--keys and --rounds must be at least 1")
@@ -155,17 +151,10 @@ def main(arguments: list[str]) -> int:
     except LoadError as error:
         print(f"bench.watched_delete: {error}", file=sys.stderr)
         return 1
-    table = render(results, options.keys)
-    print(table)
-    if options.write:
-        others = statistics.median(result.others for runs in results.values() for result in runs)
-        if others > OTHERS_MAX:
-            print(f"bench.watched_delete: not written, as other processes used {others:.2f} cores", file=sys.stderr)
-            return 1
-        documents = Documents()
-        documents.texts[PAGE] = _PART.sub(lambda match: f"{match[1]}\n{table}\n\n{match[2]}", documents.texts[PAGE])
-        documents.set_source("Pauses", describe_conditions(parse_arguments([])), str(options.rounds))
-        documents.save()
+    print(render(results, options.keys))
+    others = statistics.median(result.others for runs in results.values() for result in runs)
+    if others > OTHERS_MAX:
+        print(f"warning: other processes used {others:.2f} cores", file=sys.stderr)
     return 3 if any(result.elections for build in results.keys() - {ETCD} for result in results[build]) else 0
 
 

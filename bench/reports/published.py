@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import Final, NamedTuple
 
 
@@ -12,35 +13,18 @@ class Line(NamedTuple):
 
 
 _100: Final = "100 clients on 10 connections"
-_1000: Final = "1000 clients on 100 connections"
 _GET: Final = "linearizable range of one key"
 _TXN: Final = "txn (compare, put, range)"
 
 PUT: Final = Line("put, 100 clients", f"single: put, {_100}")
-GET: Final = Line("range of one key, 100 clients", f"single: {_GET}, {_100}")
-TLS_PUT: Final = Line("put over TLS, 100 clients", f"secure: put over TLS, {_100}")
-NEW_CONNECTIONS: Final = Line("put, 1000 new connections", "single: put, 1000 clients on 1000 connections")
 ONE_MEMBER: Final = (
     Line("put, 1 client", "single: put, 1 client"),
-    Line("put, 1000 clients", f"single: put, {_1000}"),
-    NEW_CONNECTIONS,
-    Line("range of one key, 1 client", f"single: {_GET}, 1 client"),
-    GET,
-    Line("range of 1000 keys (cached), 100 clients", f"single: range of 1000 keys, {_100}"),
+    Line("range of one key, 100 clients", f"single: {_GET}, {_100}"),
     Line(f"{_TXN}, 100 clients", f"single: {_TXN}, {_100}"),
-    TLS_PUT,
-    Line("range of one key over TLS, 100 clients", f"secure: {_GET} over TLS, {_100}"),
-    Line("put with a user's token, 100 clients", f"secure: put with a token, {_100}"),
 )
 THREE_MEMBERS: Final = (
-    Line(f"{_TXN}, 1 client", f"cluster: {_TXN} through the leader, 1 client"),
-    Line(f"{_TXN}, 100 clients", f"cluster: {_TXN} through all members, {_100}"),
     Line("put, 1 client", "cluster: put through the leader, 1 client"),
     Line("put, 100 clients", f"cluster: put through all members, {_100}"),
-    Line("put, 1000 clients", f"cluster: put through all members, {_1000}"),
-    Line("range of one key, 1 client", f"cluster: {_GET} through the leader, 1 client"),
-    Line("range at a follower, 1 client", f"cluster: {_GET} through the follower, 1 client"),
-    Line("range of one key, 100 clients", f"cluster: {_GET} through all members, {_100}"),
 )
 FAILOVER: Final = Line(
     "pause of puts when the leader of three members is killed, s", "cluster: the leader is killed under puts"
@@ -53,13 +37,8 @@ MAINTENANCE: Final = (
     Line("compaction of a quarter of the keys, s", "large: compaction, a quarter of the keys put twice"),
     Line("defragmentation, s", "large: defragmentation"),
 )
-KUBERNETES: Final = (
-    Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members"),
-    Line("Kubernetes 1.38", "kubernetes: kube-apiserver 1.38, three members"),
-)
+KUBERNETES: Final = Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members")
 MEMORY: Final = Line("one member", "memory: 1,000 small puts per second, one member")
-CLUSTER_MEMORY: Final = Line("each of three members", "memory: 1,000 small puts per second, three members")
-SMALL_WRITES: Final = (MEMORY, CLUSTER_MEMORY)
 OLD_REVISIONS: Final = tuple(
     Line(f"{keys} keys after {change}, s", f"old-revisions: listing of {keys} keys after {change}")
     for keys in ("20,000", "200,000")
@@ -79,8 +58,6 @@ CATCHING_UP: Final = (
     Line("a follower, 50,000 entries behind", "paced-work: a follower catches up with 50,000 entries"),
     Line("a follower that needs a snapshot of 200 MiB", "paced-work: a follower gets a snapshot of 200 MiB"),
 )
-RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
-STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
 
 class Headline(NamedTuple):
@@ -96,7 +73,7 @@ _ETCD: Final = ("etcd", "etcd")
 _BALSADM: Final = ("balsadm", "balsadm")
 _BY_HAND: Final = ("by hand", "手工")
 HEADLINES: Final = {
-    (KUBERNETES[0], "cpu_s"): Headline(
+    (KUBERNETES, "cpu_s"): Headline(
         ("CPU time under simulated Kubernetes 1.34", "模拟 Kubernetes 1.34 负载下的 CPU 时间"), _BALSAD, _ETCD
     ),
     (PUT, "per_s"): Headline(
@@ -118,18 +95,5 @@ RECOVERY_HEADLINES: Final = {
 }
 """By row and figure."""
 
-CELLS: Final = frozenset(
-    line.cell
-    for lines in (
-        ONE_MEMBER,
-        THREE_MEMBERS,
-        MAINTENANCE,
-        KUBERNETES,
-        SMALL_WRITES,
-        OLD_REVISIONS,
-        JSON_TXNS,
-        CATCHING_UP,
-        (PUT, FAILOVER, RESTART, STRESS),
-    )
-    for line in lines
-)
+_TABLES: Final = (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, OLD_REVISIONS, JSON_TXNS, CATCHING_UP)
+CELLS: Final = frozenset(line.cell for line in (KUBERNETES, PUT, FAILOVER, MEMORY, *chain(*_TABLES)))

@@ -38,8 +38,8 @@ def test_a_complete_run_replaces_every_row_in_place() -> None:
     before, after = Documents(), page.render(complete_run())
 
     assert "| puts per second | 770 | 880 | 100 |" in after.part("puts")
-    assert "| put, 1000 clients |" + " 7.7x, **7.70x** | 8.8x, **8.80x** |" * 2 in after.part("throughput")
-    assert "| p99 of writes, ms | **880** | 100 | **8.80x** | **8.80x** |" in after.part("kubernetes")
+    assert "| three members: put, 100 clients | 8.80x | **8.80x** |" in after.part("throughput")
+    assert "| p99 of writes, ms | **770** | **880** | 100 |" in after.part("kubernetes")
     assert after.part("sources").count("\n") == before.part("sources").count("\n")
     for path in READMES:
         headlines = after.part("headlines", path)
@@ -65,25 +65,17 @@ def test_a_partial_run_replaces_only_its_table_and_its_source() -> None:
     ],
 )
 def test_a_ratio_is_a_tie_if_its_range_includes_1(highest: float, row: str, headline: str) -> None:
-    documents = page.render(result(line.cell, highest, 40, 50) for line in published.KUBERNETES)
+    documents = page.render([result(published.KUBERNETES.cell, highest, 40, 50)])
 
     assert row in documents.part("kubernetes")
     assert headline in documents.part("headlines", "README.md")
 
 
 def test_a_lower_rate_is_marked_as_a_loss_and_a_lower_cost_is_not() -> None:
-    lines = page.render([result(published.STRESS.cell, 50)]).part("stress").splitlines()
+    rows = [result(published.PUT.cell, 50, build=build) for build in page.BUILDS]
+    lines = page.render(rows).part("puts").splitlines()
 
-    assert [line for line in lines if "**" in line] == ["| completed updates per s | **50** | 100 | **0.50x** |"]
-
-
-def test_another_database_size_gets_its_own_rows() -> None:
-    cell = published.RESTART.cell
-
-    text = page.render([result(cell, 8), result(cell, 5, pods=1_400_000)]).part("restart")
-
-    assert "| 1,400,000 pods (7.8 GiB), cold page cache, s | 5 | 100 | 0.05x |" in text
-    assert "| 150,000 pods (0.8 GiB), cold page cache, s | 8 | 100 | 0.08x |" in text
+    assert [line for line in lines if "**" in line] == ["| puts per second | **50** | **50** | 100 | **0.50x** |"]
 
 
 @pytest.mark.parametrize(
@@ -92,7 +84,6 @@ def test_another_database_size_gets_its_own_rows() -> None:
         ({"seconds": 1}, "--seconds 15"),
         ({"commit": "another"}, "several commits"),
         ({"interpreter": "another"}, "several interpreters"),
-        ({"pods": 1}, "several sizes"),
     ],
 )
 def test_a_table_with_a_result_of_other_conditions_is_refused(conditions: dict, reason: str) -> None:
@@ -101,7 +92,7 @@ def test_a_table_with_a_result_of_other_conditions_is_refused(conditions: dict, 
 
 
 def test_a_row_without_a_sample_is_refused() -> None:
-    row = result(published.KUBERNETES[0].cell, 5)
+    row = result(published.KUBERNETES.cell, 5)
     del row["figures"]["progress_p99_ms"]
 
     with pytest.raises(RunError, match="progress response"):
