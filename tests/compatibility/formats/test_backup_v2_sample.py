@@ -4,7 +4,9 @@ import shutil
 
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.formats.manifest import v2_part_name
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.history.opening.stored_snapshots import list_snapshots
 from balsad.balsadm.history.opening.v2_keys import V2State
 from tests.kit.samples import FORMAT_SAMPLES
 
@@ -31,3 +33,14 @@ def test_its_timeline_has_the_index_of_the_keys(tmp_path):
         return stored.v2_index
 
     assert (index_of("v2_index"), index_of("v2_keys")) == (5, 0)
+
+
+def test_its_keys_are_not_taken_for_a_snapshot_or_for_a_piece_of_one(tmp_path):
+    directory = shutil.copytree(FORMAT_SAMPLES / "backup" / "v2_keys", tmp_path / "target")
+    target = DirectoryTarget(str(directory))
+    (backup,) = Archive(target).backups()
+    with (directory / v2_part_name(backup.name)).open("ab") as file:
+        file.write(bytes(4096))  # smaller files are not examined
+
+    assert list_snapshots(target, target.list()) == []
+    assert [path.name for path in directory.glob("*/part-*")] == ["part-0001"], "the manual joins these"

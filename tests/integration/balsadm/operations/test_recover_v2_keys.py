@@ -94,7 +94,7 @@ def test_a_full_backup_has_the_v2_keys_and_a_restore_returns_them(tmp_path, monk
         patroni = {node["key"]: node["value"] for node in v2(host, "GET", "/pg")["nodes"]}
         assert (patroni["/pg/leader"], "/pg/sync" in patroni) == ("", False)
 
-    (part,) = tmp_path.glob("backups/*/part-v2")
+    (part,) = tmp_path.glob("backups/*/v2-keys")
     part.write_bytes(part.read_bytes()[::-1])
     assert run("backup", "verify").json["findings"][-1]["id"] == "part-altered"
 

@@ -17,6 +17,7 @@ from balsad.balsadm.backup.catalog.metadata_cache import MetadataCache
 from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.damage import DamageRecords
 from balsad.balsadm.backup.formats.manifest import (
+    V2_FILE,
     AlteredManifestError,
     ForeignManifestError,
     Manifest,
@@ -47,7 +48,7 @@ INCOMPLETE_AGE: Final = timedelta(days=1)
 Failures = list[tuple[str, dict[str, Any]]]
 """Findings about a backup, each an ID with its fields."""
 MANIFESTS_AT_ONCE: Final = 16
-_OWN_FILE: Final = re.compile(r"part-(\d+|v2)|contents|(proof|failure|changes)-[^/]+\.json")
+_OWN_FILE: Final = re.compile(rf"part-\d+|{V2_FILE}|contents|(proof|failure|changes)-[^/]+\.json")
 """Files that are removed with a backup. Other tools also name directories by the time; their files are retained."""
 
 
@@ -71,7 +72,7 @@ class Backup:
     @property
     def state(self) -> str:
         """The result of the last restore test: "proven", "failed" or "unproven"."""
-        if self.manifest.source_fault or any(file.startswith("part-") for file in self.damaged_files):
+        if self.manifest.source_fault or any(file.startswith(("part-", V2_FILE)) for file in self.damaged_files):
             return "failed"
         if not self.verdicts:
             return "unproven"

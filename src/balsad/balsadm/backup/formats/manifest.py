@@ -25,6 +25,8 @@ from balsad.balsadm.backup.formats.timeline import Timeline
 from balsad.balsadm.base.plain import of_plain
 from balsad.base.small_files import parse_json
 
+V2_FILE: Final = "v2-keys"
+"""It must not match `part-*`, with which operators join the pieces of the snapshot by hand."""
 FORMAT: Final = 1
 FILE_NAME: Final = "manifest.json"
 NAME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
@@ -176,7 +178,7 @@ def part_name(backup: str, number: int) -> str:
 
 
 def v2_part_name(backup: str) -> str:
-    return f"{backup}/part-v2"
+    return f"{backup}/{V2_FILE}"
 
 
 def name_of_time(time_ms: int) -> str:

@@ -476,7 +476,9 @@ class BackupRun:
         if member in self._source.outvoted and not self._options.member:
             self._spool.clear()
             with suppress(Problem):  # Parts without a manifest are no backup.
-                self._archive.target.delete([item.name for item in self._archive.target.list(f"{manifest.name}/part-")])
+                parts = [item.name for item in self._archive.target.list(f"{manifest.name}/part-")]
+                v2_parts = [manifests.v2_part_name(manifest.name)] if manifest.v2 else []
+                self._archive.target.delete([*parts, *v2_parts])
             raise _OutvotedError(manifest.name)
         comparable = (other for other in majority if other.member != member and other.compacted == live.compacted)
         self._outcome.live = next(comparable, live)

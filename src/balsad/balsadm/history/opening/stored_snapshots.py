@@ -14,6 +14,7 @@ from typing import Final
 
 from balsad.balsadm.backup.configuration.selection import require_response
 from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.formats.manifest import V2_FILE
 from balsad.balsadm.backup.targets import Item, Target, open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.ahead import in_order
@@ -30,7 +31,7 @@ _PIECE_BYTES: Final = 16 << 20
 # The files of balsadm's own backups.
 _OWN: Final = re.compile(
     r"(^|/)(timelines/\w|changes/[0-9a-f]+[/-]|claims/|cache/\d{8}\.|guard/|policy/[0-9a-f]+/"
-    r"|\d{8}T\d{6}Z(-\d+)?/(part-\d+|contents)$)"
+    rf"|\d{{8}}T\d{{6}}Z(-\d+)?/(part-\d+|{V2_FILE}|contents)$)"
 )
 _NOT_A_SNAPSHOT: Final = re.compile(r"(\.(json|part|tmp)|(^|/)Incr-[^/]*|\.log(\.[^/]*)?)$")
 """Also an unfinished download, and the changes that etcd-backup-restore stores between its snapshots."""

@@ -83,7 +83,7 @@ files_below() {
     fi
     find -H "$1" -mindepth 1 -maxdepth "$2" -name '*[[:cntrl:]]*' -prune -exec printf 'name 0 0 %s\n' "$1/*" \; -o \
         -type d \( -name snap -o -name wal -o -name changes -o -name timelines \) -prune -o \
-        -type f -size +0 ! -name 'part-[0-9]*' ! -name '*.part' -exec stat -c 'file %Y %s %n' {} + |
+        -type f -size +0 ! -name 'part-[0-9]*' ! -name v2-keys ! -name '*.part' -exec stat -c 'file %Y %s %n' {} + |
         place=$1 awk 'NR > 50000 { print "many 0 0 " ENVIRON["place"]; exit } { print; fflush() }'
 }
 
