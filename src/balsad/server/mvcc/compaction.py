@@ -117,22 +117,20 @@ class CompactionJob:
         index = self._store.index
         left = self._store.compaction_batch * _KEYS_PER_ROW
         if self._gone:
-            left -= self._group(left)
+            left -= self._group(self._gone, left)
         if left > 0 and self._keys_left:
-            for key in index.oldest_histories(min(left, self._keys_left)):
-                self._keys_left -= 1
-                self._gone = index.compact_oldest(key, self.revision)
-                left -= 1 + self._group(left)
-                if left <= 0:
-                    break
+            key_count, earlier, self._gone = index.compact_oldest(self.revision, self._keys_left, left)
+            self._keys_left -= key_count
+            left -= self._group(earlier, left)
+            self._group(self._gone, left)
         if not self._keys_left and not self._gone:
             self._groups = sorted(self._rows, reverse=True)
 
-    def _group(self, limit: int) -> int:
-        """Put up to `limit` dropped revisions into groups; returns their number."""
+    def _group(self, gone: bytearray, limit: int) -> int:
+        """Move up to `limit` dropped revisions from `gone` into groups; returns their number."""
         rows = self._rows
         # One key may have had a million revisions.
-        metas = changes_between(take_oldest(self._gone, limit), 0, limit)
+        metas = changes_between(take_oldest(gone, limit), 0, limit)
         self.grouped += len(metas)
         for meta in metas:
             main, sub = meta[0], meta[1]

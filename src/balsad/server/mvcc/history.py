@@ -65,7 +65,7 @@ def visible_change(history: bytearray, revision: int) -> KeyMeta | None:
 
 
 def has_tombstone(history: bytearray) -> bool:
-    return not all(memoryview(history).cast("Q")[3::4])
+    return len(history) > 0 and not all(memoryview(history).cast("Q")[3::4])
 
 
 def take_oldest(history: bytearray, count: int) -> bytearray:

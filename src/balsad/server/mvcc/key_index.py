@@ -18,10 +18,9 @@ Source: etcd server/mvcc key_index.go and index.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from itertools import islice, repeat, starmap
+from itertools import compress, islice, repeat, starmap
 from operator import add
-from typing import Final
+from typing import Any, Final
 
 from balsad.server.mvcc.history import (
     change_at,
@@ -172,25 +171,23 @@ class KeyIndex:
 
     def select(self, key: bytes, end: bytes, revision: int, limit: int) -> tuple[list[bytes], list[KeyMeta], int]:
         """Keys and metas at an older revision, and their number without the limit."""
-        keys: list[bytes] = []
-        metas: list[KeyMeta] = []
-        count = 0
-        live = self.live
+        keys = self._ever(key, end)
+        # Not typed as KeyMeta, because compiled code would copy each tuple.
+        metas: list[Any] = list(map(self.live.get, keys))
         histories = self.history
-        for candidate in self._ever(key, end):
-            meta = live.get(candidate)
+        for place, meta in enumerate(metas):
             # This is `at`, without a call for the keys that have not changed since.
             if meta is None or meta[0] > revision:
-                meta = visible_change(histories.get(candidate, _NO_HISTORY), revision)
-                if meta is None:
-                    continue
-            count += 1
-            if not limit or count <= limit:
-                keys.append(candidate)
-                metas.append(meta)
+                metas[place] = visible_change(histories.get(keys[place], _NO_HISTORY), revision)
+        if not all(metas):
+            keys = list(compress(keys, metas))
+            metas = list(filter(None, metas))
+        count = len(keys)
+        if limit:
+            del keys[limit:], metas[limit:]
         return keys, metas, count
 
-    def _ever(self, key: bytes, end: bytes) -> Iterable[bytes]:
+    def _ever(self, key: bytes, end: bytes) -> list[bytes]:
         """All keys of a range that are live or have a tombstone, in order."""
         if end == b"":
             return [key]
@@ -252,42 +249,48 @@ class KeyIndex:
         """Whether a key was deleted in exactly this revision."""
         return any(self.is_deleted_in(key, revision) for key in self.history)
 
-    def oldest_histories(self, count: int) -> list[bytes]:
-        """The first `count` keys with history, in the order in which they came to have it."""
-        return list(islice(self.history, count))
+    def compact_oldest(self, revision: int, keys_max: int, work_max: int) -> tuple[int, bytearray, bytearray]:
+        """Compact the first keys with history. A key that keeps some history becomes the last.
 
-    def compact_oldest(self, key: bytes, revision: int) -> bytearray:
-        """Like `compact`, for the first key with history; if it keeps some history, it becomes the last."""
-        gone = self.compact(key, revision)
-        kept = self.history.pop(key, None)
-        if kept is not None:
-            self.history[key] = kept
-        return gone
+        Stops after `keys_max` keys, or when the keys and their removed changes together number `work_max`.
+        Returns the number of keys, the removed changes of all but the last, and those of the last, which may be many.
+        """
+        histories = self.history
+        earlier = bytearray()
+        last = bytearray()
+        cleared: list[bytes] = []
+        key_count = 0
+        for key in list(islice(histories, min(keys_max, work_max))):
+            history = histories.pop(key)
+            earlier += last
+            obsolete = self._count_obsolete(key, history, revision)
+            if obsolete == change_count(history):
+                last, history = history, _NO_HISTORY
+            else:
+                last = take_oldest(history, obsolete)
+                histories[key] = history
+            if obsolete and key in self.dead and not has_tombstone(history):
+                cleared.append(key)
+            key_count += 1
+            work_max -= 1 + obsolete
+            if work_max <= 0:
+                break
+        cleared.sort()
+        self.dead.difference_update(cleared)
+        self.dead_sorted.remove_all(cleared)
+        return key_count, earlier, last
 
-    def compact(self, key: bytes, revision: int) -> bytearray:
-        """Remove the changes of a key that are not visible at `revision` or later; returns them.
+    def _count_obsolete(self, key: bytes, history: bytearray, revision: int) -> int:
+        """The number of a key's oldest changes that are not visible at `revision` or later.
 
         A tombstone at `revision` itself stays: a watcher may start there.
         """
-        history = self.history.get(key)
-        if history is None:
-            return bytearray()
         meta = self.live.get(key)
         if meta is not None and meta[0] <= revision:
-            gone = history
-            history = _NO_HISTORY
-        else:
-            count = count_up_to(history, revision)
-            if count:
-                mod, _, _, version = change_at(history, count - 1)
-                if version or mod == revision:
-                    count -= 1
-            if not count:
-                return bytearray()
-            gone = take_oldest(history, count)
-        if not history:
-            del self.history[key]
-        if key in self.dead and not has_tombstone(history):
-            self.dead.discard(key)
-            self.dead_sorted.remove(key)
-        return gone
+            return change_count(history)
+        count = count_up_to(history, revision)
+        if count:
+            mod, _, _, version = change_at(history, count - 1)
+            if version or mod == revision:
+                count -= 1
+        return count

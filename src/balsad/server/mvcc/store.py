@@ -364,6 +364,12 @@ class Store:
                 return kv
         return self.load(revision_key(meta[0], meta[1]))
 
+    def cached(self, keys: list[bytes], metas: list[KeyMeta]) -> list[bytes | None]:
+        """The KeyValues of these changes, as far as the cache has them. All are None if one change is not current."""
+        if list(map(self._live.get, keys)) != metas:
+            return [None] * len(keys)
+        return list(map(self._kvs.get, keys))
+
     def size_of(self, key: bytes, end: bytes, revision: int) -> int:
         """An upper limit of the number of keys to scan for a whole range."""
         index = self.index

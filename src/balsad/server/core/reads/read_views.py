@@ -6,7 +6,7 @@ it pins the database as it is then. Neither waits for the reader, and a defragme
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from balsad.server.mvcc.revision import KEY_BUCKET, revision_key
 from balsad.server.storage.pinned_bucket import PinnedBucket
@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from balsad.server.mvcc.revision import KeyMeta
     from balsad.server.mvcc.store import Store
     from balsad.server.storage.backend import Backend
+
+_BATCH_ROWS: Final = 64
+"""Rows that are looked up in the cache together. With large values, the first of them already fill a piece."""
 
 
 class ReadView:
@@ -30,6 +33,20 @@ class ReadView:
         kv = self.pinned.get(revision_key(meta[0], meta[1]))
         assert kv is not None, "a row was discarded before it was pinned"
         return kv
+
+    def load_from(self, keys: list[bytes], metas: list[KeyMeta], start: int, stop: int, bytes_max: int) -> list[bytes]:
+        """The KeyValues of the changes from `start` to `stop`, up to the one with which they reach `bytes_max`."""
+        kvs: list[bytes] = []
+        for first in range(start, stop, _BATCH_ROWS):
+            end = min(first + _BATCH_ROWS, stop)
+            for at, kv in enumerate(self._store.cached(keys[first:end], metas[first:end])):
+                if kv is None or self.pinned is not None:
+                    kv = self.load(keys[first + at], metas[first + at])
+                kvs.append(kv)
+                bytes_max -= len(kv)
+                if bytes_max <= 0:
+                    return kvs
+        return kvs
 
 
 class ReadViews:

@@ -213,8 +213,8 @@ class ResponsePlan:
         order, at_once = runs[0] if runs else [], self._at_once * _SCANNED_PER_READ
         for start in range(0, len(order), at_once):
             positions = order[start : start + at_once]
-            ordered.keys += [rows.keys[at] for at in positions]
-            ordered.metas += [rows.metas[at] for at in positions]
+            ordered.keys += map(rows.keys.__getitem__, positions)
+            ordered.metas += map(rows.metas.__getitem__, positions)
             yield
         return ordered
 
@@ -226,9 +226,9 @@ class ResponsePlan:
             kvs = self._load_piece(rows, start) if target == BY_VALUE else []
             metas = rows.metas[start : start + (len(kvs) or self._at_once)]
             # The position breaks ties, so that equal rows stay in the order of their keys in both directions.
-            for sort_key in sort_keys_of(target, kvs, metas) or [0] * len(metas):
-                entries.append((sort_key, direction * start))
-                start += 1
+            tie_breakers = range(direction * start, direction * (start + len(metas)), direction)
+            entries += zip(sort_keys_of(target, kvs, metas) or [0] * len(metas), tie_breakers, strict=True)
+            start += len(metas)
             size = sum(map(len, kvs)) + len(metas) * _SORT_ENTRY_BYTES
             run_bytes += size
             self._keep(size)
@@ -260,15 +260,9 @@ class ResponsePlan:
 
     def _load_piece(self, rows: Rows, start: int) -> list[bytes]:
         """The KeyValues from this row on, about PIECE_BYTES of them."""
-        kvs: list[bytes] = []
-        loaded_bytes = 0
-        for at in range(start, min(len(rows.keys), start + self._at_once)):
-            kv = self.view.load(rows.keys[at], rows.metas[at])
-            kvs.append(kv)
-            loaded_bytes += len(kv)
-            if loaded_bytes >= PIECE_BYTES:
-                break
-        self._slice_bytes += loaded_bytes
+        stop = min(len(rows.keys), start + self._at_once)
+        kvs = self.view.load_from(rows.keys, rows.metas, start, stop, PIECE_BYTES)
+        self._slice_bytes += sum(map(len, kvs))
         return kvs
 
     def _add_piece(self, rows: Rows, start: int) -> int:
