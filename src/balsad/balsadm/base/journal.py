@@ -16,7 +16,6 @@ import fcntl
 import json
 import os
 import re
-import secrets
 import stat
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -46,6 +45,8 @@ _TIME: Final = "%Y%m%d-%H%M%S"
 
 def new_stamp() -> str:
     """The unique name of an operation and of what it moves aside: its time, its millisecond, and random digits."""
+    import secrets
+
     now = datetime.now(UTC)
     return f"{now:{_TIME}}_{now.microsecond // 1000:03}{secrets.token_hex(3)[:5]}"
 

@@ -26,10 +26,13 @@ def main() -> None:
     """Run balsadm with the process's arguments and end the process."""
     import sys
 
-    from balsad.balsadm.cli.app import run
-    from balsad.base.go.signals import take_signals_as_go
-    from balsad.ctl.console import Console, leave
-    from balsad.ctl.etcdctl import tidy_environment
+    from balsad.base.startup import importing
+
+    with importing():
+        from balsad.balsadm.cli.app import run
+        from balsad.base.go.signals import take_signals_as_go
+        from balsad.ctl.console import Console, leave
+        from balsad.ctl.etcdctl import tidy_environment
 
     take_signals_as_go(handles_interrupts=True)
     tidy_environment()

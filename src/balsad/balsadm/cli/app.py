@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -21,6 +20,7 @@ from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.output.progress import showing_stages
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts, language_of
+from balsad.base.startup import importing
 from balsad.ctl.command import Command, UnknownCommandError
 from balsad.ctl.console import EXIT_OK, Console, Exit
 from balsad.ctl.flags import FlagError
@@ -90,15 +90,10 @@ def _run_subcommand(context: Context) -> int:
 
 
 def _import_function(name: str) -> Callable[[Context], None]:
-    """Import MODULE:FUNCTION. Imports make no garbage, so the collector would only take time."""
+    """Import MODULE:FUNCTION."""
     module, _, attribute = name.partition(":")
-    was_collecting = gc.isenabled()
-    gc.disable()
-    try:
+    with importing():
         function: Callable[[Context], None] = getattr(import_module(module), attribute)
-    finally:
-        if was_collecting:
-            gc.enable()
     return function
 
 

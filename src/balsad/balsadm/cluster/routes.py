@@ -207,13 +207,13 @@ def routed_loop(loop: Loop, endpoints: Sequence[str]) -> Loop:
 
     The port forwards are opened now, because that may take longer than the timeout of a request.
     """
-    from concurrent.futures import wait
-
     if (statefulset := selected()) is None:
         prepare(endpoints)
         if _selection.containers or _selection.tunnels:
             return cast("Loop", _RoutedLoop(loop))
         return loop if _selection.silent is None else cast("Loop", _ImpatientLoop(loop, _selection.silent))
+    from concurrent.futures import wait
+
     statefulset.pods()
     opening = [_route_in_thread(*_split(endpoint)) for endpoint in endpoints]
     has_failed = any(future.exception() for future in wait(opening, _OPEN_S).done)

@@ -23,7 +23,6 @@ from balsad.balsadm.doctor.checks import (
     PEER_PORTS,
     USERS,
 )
-from balsad.balsadm.hosts.transport.interface import SshMissing
 from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
@@ -81,6 +80,7 @@ def _with_machine(facts: Facts, root: str) -> Facts:
     """Add the facts about this machine, and about the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
     from balsad.balsadm.hosts.local_clusters import find_installed, port_conflicts
+    from balsad.balsadm.hosts.transport.interface import SshMissing
 
     client_addresses = {address(url) for member in facts.members for url in member.client_urls}
     installed = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.next_command import (
     balsadm,
@@ -14,24 +14,20 @@ from balsad.balsadm.base.next_command import (
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import UnreachableError
-from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.kubernetes.objects import ROOT, kind_name
-from balsad.balsadm.history.space.contents import Share, shares
 from balsad.balsadm.history.space.descent import Subtree, descend
 from balsad.balsadm.history.space.usage import describe_responsible, label
-from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer
-from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.hosts.transport.ssh import without_prompts
-from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import NextStep, Report, Table
-from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
 from balsad.balsadm.texts import Note
 from balsad.base.go.sizes import humanize_bytes
+
+if TYPE_CHECKING:
+    from balsad.balsadm.history.space.contents import Share
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9
@@ -62,6 +58,8 @@ def report_contents(
     session: ClusterSession, output: Output, path: str, member: MemberStatus, *, shows_table: bool = True
 ) -> list[Share]:
     """Show what fills `path`, a snapshot of `member`, and how to keep the database from filling again."""
+    from balsad.balsadm.history.space.contents import shares
+
     found = shares(path)
     total, left = sum(share.size for share in found), sum(share.size_left for share in found)
     output.result["shares"] = [
@@ -98,6 +96,10 @@ def advise_on_compaction(
     session: ClusterSession, output: Output, member: MemberStatus, *, has_read_keys: bool = True
 ) -> None:
     """For a database that history has filled."""
+    from balsad.balsadm.hosts.transport.ssh import without_prompts
+    from balsad.balsadm.operations.engine.intent import known_member
+    from balsad.balsadm.survey.member_search.member_hosts import inspect_member
+
     with without_prompts():
         installation = inspect_member(session, known_member(member))
     server = installation.running
@@ -147,6 +149,11 @@ def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[Non
 
 def _stopped_sole_member(session: ClusterSession) -> tuple[MemberHost, int] | None:
     """Its host, and the size of its database. Raises Problem."""
+    from balsad.balsadm.cluster.cluster_client import connect
+    from balsad.balsadm.hosts.files import file_size
+    from balsad.balsadm.hosts.transport.machine import machine_of
+    from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
+
     members = list_members(session, connect(session, may_be_down=True))
     if len(members) != 1:
         return None

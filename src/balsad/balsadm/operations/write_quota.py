@@ -12,7 +12,6 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, call_endpoint, probe_cluster, run_concurrently
 from balsad.balsadm.history.writing.key_writer import TXN_BYTES
-from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.base.go.sizes import humanize_bytes
 from balsad.client import Client
 from balsad.client.messages import StatusResponse
@@ -88,6 +87,8 @@ class QuotaCheck:
             return None
 
     def _refusal(self, status: StatusResponse, quota: int, *, needed: int, total: int) -> Problem:
+        from balsad.balsadm.operations.engine.verification import quota_command
+
         free = _FREE_SPACE.with_arguments("--keep", "all") if self._needs_history else _FREE_SPACE
         least = status.dbSizeInUse if self._needs_history else 0
         enlarge = quota_command(max(total, quota))

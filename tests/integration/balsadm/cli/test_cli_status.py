@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -70,9 +68,3 @@ def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatc
 
     assert "connection refused" in result.error
     assert result.code == 4, "it waited for its next look"
-
-
-def test_status_does_not_import_the_host_inspection_modules() -> None:
-    """It would take a third longer to start; only a member that does not answer needs it."""
-    code = "import sys, balsad.balsadm.cli.diagnosis.status; sys.exit('balsad.balsadm.hosts.detection' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -23,7 +23,6 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Faults, Headline, Indented, NextStep, Report
-from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
@@ -111,6 +110,8 @@ def doctor_report(
 
     `only_repair` leaves out the remedies of the warnings, so that the output ends with the repair.
     """
+    from balsad.balsadm.survey.logs.member_log import describe_diagnoses  # late: `status` imports this module
+
     found = findings_report(texts, findings, situation.copies)
     lines = with_exit_lines(found.situation, facts, findings)
     if situation.copies and facts.are_copies_read:

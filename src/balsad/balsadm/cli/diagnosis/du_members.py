@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import asdict
 from http.client import HTTPException
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.next_command import (
     balsadm,
@@ -19,12 +19,11 @@ from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.history.space.usage import label
 from balsad.balsadm.history.space.v2_usage import V2Usage, measure_v2
 from balsad.balsadm.hosts.model.usage import VOLUME_PARTS, Volume
-from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.hosts.usage import UsageQuery, may_have_v2_keys
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.performance.host_probe import HostProbe, probe_of
-from balsad.balsadm.performance.sampler import reachable_members
 from balsad.base.go.sizes import humanize_bytes
+
+if TYPE_CHECKING:
+    from balsad.balsadm.performance.host_probe import HostProbe
 
 _DIFFERENT_SHARE: Final = 0.1
 _PREFIXES_SHOWN: Final = 5
@@ -55,6 +54,10 @@ def report_sizes(context: Context, members: Sequence[MemberStatus]) -> None:
 
 def report_hosts(context: Context, members: Sequence[MemberStatus]) -> None:
     """The volumes, and the keys of the v2 API."""
+    from balsad.balsadm.hosts.transport.machine import on_all
+    from balsad.balsadm.performance.host_probe import probe_of
+    from balsad.balsadm.performance.sampler import reachable_members
+
     output, connection = context.output, context.session.connection
     uses_ssh = connection.cluster is not None
     probes = {known.name: probe_of(known, connection, uses_ssh=uses_ssh) for known in reachable_members(members)}
@@ -79,6 +82,8 @@ def report_hosts(context: Context, members: Sequence[MemberStatus]) -> None:
 
 
 def _read_volumes(probe: HostProbe | None) -> tuple[Volume, ...] | Problem:
+    from balsad.balsadm.hosts.usage import UsageQuery
+
     if probe is None:
         return Problem("top-host-skipped")
     try:
@@ -128,6 +133,8 @@ def _report_v2(context: Context, member: MemberStatus, probe: HostProbe | None) 
 
 def _stored_v2(probe: HostProbe) -> V2Usage | None:
     """Raises Problem, OSError."""
+    from balsad.balsadm.hosts.usage import may_have_v2_keys
+
     host, _ = probe.locate()
     if not may_have_v2_keys(host):
         return None

@@ -12,7 +12,6 @@ from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
 from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.logs.member_log import describe_deaths
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import DataState
@@ -109,6 +108,8 @@ def with_exit_lines(faults: Sequence[Item], facts: Facts, findings: Iterable[Fin
 
     A line follows the cause that it confirms: damaged or missing data, or an obstacle. Any other line comes first.
     """
+    from balsad.balsadm.survey.logs.member_log import describe_deaths
+
     known = quoted_lines(findings)
     confirming = {member.name for member in facts.members if member.host.has_failed_to_join or member.host.obstacle}
     before = describe_deaths([item for item in facts.diagnoses if item.member not in confirming], known=known)

@@ -13,15 +13,9 @@ from balsad.balsadm.backup.catalog.chain import NO_LIMIT
 from balsad.balsadm.backup.restore_points.outcomes import Request, RestorePoint
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparing.comparison import KeySet, pack_entry
-from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.interface import HostFailed
-from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.base.go.timestamps import NS
 from balsad.server.offline.errors import OpsError
-from balsad.server.offline.v2_tree import replay_tree
 from balsad.server.v2store.node import Node
 from balsad.server.v2store.recovery import recover
 from balsad.server.v2store.saved import save
@@ -90,6 +84,8 @@ def _client_keys(tree: Store) -> Iterator[Node]:
 
 def read_v2(data_dir: str) -> V2State:
     """Read a data dir on this machine. Raises OSError."""
+    from balsad.server.offline.v2_tree import replay_tree
+
     try:
         replayed = replay_tree(data_dir)
     except OpsError:
@@ -128,6 +124,9 @@ def stored_v2(archive: Archive, point: RestorePoint, request: Request, identitie
 
 def read_v2_on_host(host: MemberHost) -> V2State:
     """Read a member's files, which are transferred only if they mention a v2 key. Raises Problem, OSError."""
+    from balsad.balsadm.hosts.transport.interface import HostFailed
+    from balsad.balsadm.hosts.usage import may_have_v2_keys
+
     if not may_have_v2_keys(host):
         return V2State()
     with scratch_dir(os.environ, "restores") as directory:
@@ -140,6 +139,10 @@ def read_v2_on_host(host: MemberHost) -> V2State:
 
 def fetch_v2_files(host: MemberHost, data_dir: str) -> None:
     """Copy a member's WAL and .snap files into a new data dir. It may be running. Raises Problem, OSError."""
+    from balsad.balsadm.hosts.data_transfer import HostWork
+    from balsad.balsadm.hosts.directories import fetch_by_suffix
+    from balsad.balsadm.hosts.transport.machine import machine_of
+
     # The WAL comes first: the .snap file that it names exists by then.
     HostWork(host, "").fetch("wal", os.path.join(data_dir, "member", "wal"))
     snap_dir = os.path.join(data_dir, "member", "snap")

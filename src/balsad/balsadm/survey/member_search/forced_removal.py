@@ -18,7 +18,6 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.cluster.session import ClusterSession
 
@@ -43,6 +42,8 @@ def removed_by_force(
     if survivor is None:
         return []
     from http.client import HTTPException
+
+    from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 
     connection = session.connection
     try:

@@ -23,7 +23,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
-from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.survey.readings.cluster import Facts
@@ -102,6 +101,8 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
         return replace(choice, command=RECOVER, otherwise="").with_facts(variant="unread")
 
     if should_merge and facts.has_quorum:
+        from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
+
         go_back = recover_with("--from", theirs.name, "--dry-run")
         if theirs.comparison and (objects := find_lost_objects(theirs.comparison)):
             choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=keep_ours, otherwise=go_back)

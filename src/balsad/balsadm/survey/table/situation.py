@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
-from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.table.actions import Operate, RecoveryAction
+
+if TYPE_CHECKING:
+    from balsad.balsadm.history.kubernetes.lost_objects import LostObjects
 
 RECOVER: Final = balsadm("recover")
 
