@@ -145,7 +145,8 @@ class Archive:
             for candidate, files in directories.items()
             if candidate.startswith(name) and manifests.FILE_NAME in files
         ]
-        names = [name] if name in names else names
+        if name in names:  # an exact match wins over longer names
+            names = [name]
         matches = list(filter(None, (self._read(candidate, directories[candidate]) for candidate in names)))
         if len(matches) > 1:
             raise Problem("several-backups", code=USAGE, name=name, found=", ".join(backup.name for backup in matches))
@@ -165,6 +166,7 @@ class Archive:
         return directories
 
     def _read(self, name: str, files: dict[str, int]) -> Backup | None:
+        """Parse a backup's manifest. None if it is gone, damaged or another tool's; the latter two are recorded."""
         is_too_large = files.get(manifests.FILE_NAME, 0) > FILE_BYTES_MAX
         data = b"" if is_too_large else self.metadata.get(f"{name}/{manifests.FILE_NAME}")  # either is damage
         if data is None:
@@ -330,10 +332,7 @@ class Archive:
                 self.target.delete([f"{name}/{file}" for file in files])
                 count += 1
         claims = [item.name for item in items if item.name.startswith(CLAIMS)]
-        before = now - 2 * INCOMPLETE_AGE
-        self.target.delete(
-            [claim for claim in claims if _is_before(before, claim.rpartition("/")[2][:13], "%Y%m%dT%H%M")]
-        )
+        self.target.delete([claim for claim in claims if _is_claim_before(now - 2 * INCOMPLETE_AGE, claim)])
         return count
 
     def _discard_stale_damage(self, items: Iterable[Item]) -> None:
@@ -360,6 +359,12 @@ def _has_all_parts(manifest: Manifest, sizes: Mapping[str, int]) -> bool:
         return False
     parts = enumerate(manifest.parts, 1)
     return all(sizes.get(part_name(manifest.name, number)) == part.size for number, part in parts)
+
+
+def _is_claim_before(time: datetime, claim: str) -> bool:
+    """Whether a claim is older than `time`. Its file name begins with a time in minutes."""
+    file_name = claim.rpartition("/")[2]
+    return _is_before(time, file_name[: len("20261218T1512")], "%Y%m%dT%H%M")
 
 
 def _is_before(time: datetime, text: str, form: str) -> bool:

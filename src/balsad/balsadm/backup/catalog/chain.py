@@ -109,9 +109,8 @@ def extend(base: Base, segments: Sequence[Segment], up_to: int = NO_LIMIT) -> Ch
     consecutive = following((segment for segment in segments if segment.first <= limit), base.revision)
     if not consecutive:
         return Chain(base, (), base.revision)
-    joint = next(
-        (segment for segment in (consecutive[0], *segments) if segment.first <= base.revision <= segment.last), None
-    )
+    candidates = (consecutive[0], *segments)
+    joint = next((segment for segment in candidates if segment.first <= base.revision <= segment.last), None)
     return Chain(base, tuple(consecutive), min(limit, consecutive[-1].last), joint)
 
 
@@ -183,7 +182,10 @@ def expired(bases: Sequence[Base], segments: Sequence[Segment], before_ms: int) 
     """
     start = max((base.revision for base in bases if base.time_ms <= before_ms), default=0)
     removable = list(takewhile(lambda segment: segment.last <= start, sorted(segments)))
-    if removable and any(base.revision == removable[-1].last for base in bases):
-        if len(removable) < len(segments) or removable[-1].time_ms >= before_ms:
-            removable.pop()
+    if not removable:
+        return removable
+    is_joint = any(base.revision == removable[-1].last for base in bases)
+    is_chain_needed = len(removable) < len(segments) or removable[-1].time_ms >= before_ms
+    if is_joint and is_chain_needed:
+        removable.pop()
     return removable

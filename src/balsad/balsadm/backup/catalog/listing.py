@@ -84,16 +84,18 @@ class _Listing:
         return sorted(self._items, key=lambda item: item.name)
 
     def _list_from(self, after: str) -> str | None:
-        """Returns where to resume; None at the end."""
+        """List the files after this name until some can be skipped. Returns where to resume; None at the end."""
         for page in list_pages(self._archive.target, after=after):
             self._items += page
             names = [item.name for item in page]
-            if len(page) == PAGE_ITEMS and names == sorted(names) and (position := self._skip(names[-1])) > names[-1]:
+            may_skip = len(page) == PAGE_ITEMS and names == sorted(names)  # more may follow, in the order of names
+            if may_skip and (position := self._skip(names[-1])) > names[-1]:
                 return position
         return None
 
     def _skip(self, name: str) -> str:
         """The name after which to resume when a page ends with `name`; empty if nothing can be skipped."""
+        # `match[1]` is a prefix of names, or a segment directory.
         if match := _NEWEST_FIRST.fullmatch(name):
             return match[1] + _END
         if match := _SEGMENT.fullmatch(name):
@@ -102,8 +104,10 @@ class _Listing:
             last = max((segment.first - 1 for segment in self._segments(match[1])), default=0)
             return f"{FOLDER}{match[1]}/marks/{last:019}"
         if (match := _OBSERVATION.fullmatch(name)) and self._horizon_ms:
-            own = (manifest for manifest in self._bases() if manifest.timeline and manifest.timeline.id == match[2])
-            if (base := self._oldest_needed(own)) is not None:
+            of_timeline = (
+                manifest for manifest in self._bases() if manifest.timeline and manifest.timeline.id == match[2]
+            )
+            if (base := self._oldest_needed(of_timeline)) is not None:
                 return f"{match[1]}{base.time_ms}"
         return ""
 
@@ -112,18 +116,24 @@ class _Listing:
         prefix, listed = f"{FOLDER}{directory}/", self._segments(directory)
         if directory in self.starts or not listed:
             return ""
-        base = self._oldest_needed(own for own in self._bases() if _directory_of(own) == directory)
-        floor, last = base.revision if base else 0, listed[-1]
+        base = self._oldest_needed(candidate for candidate in self._bases() if _directory_of(candidate) == directory)
+        floor = base.revision if base else 0
+        last = listed[-1]
         summary, start = self._summary(directory) if self._scope.accepts_summary else ([], 0)
         summary_ends_later = start > last.first and start > floor
         if summary_ends_later and summary[0].first <= max(floor + 1, last.first):
+            # The summary leaves no gap, so it stands in for the segments up to `start`.
             early = [segment for segment in listed if segment.first < summary[0].first]
-            self._replace_segments(directory, [own for own in (*early, *summary) if own.last >= floor])
+            self._replace_segments(
+                directory, [candidate for candidate in (*early, *summary) if candidate.last >= floor]
+            )
         elif base is None and last.time_ms < self._horizon_ms:
             self.starts[directory] = last.first
             return prefix + _END  # Nothing can be restored from these.
         else:
-            start = floor - _MARGIN_SEGMENTS * (last.last - listed[0].first + 1) // len(listed)
+            # Jump to shortly before the floor.
+            listed_revisions = last.last - listed[0].first + 1
+            start = floor - _MARGIN_SEGMENTS * listed_revisions // len(listed)
             if start <= max(segment.last for segment in listed):
                 return ""
             self._replace_segments(directory, [])
@@ -150,19 +160,23 @@ class _Listing:
         if self._manifests is None:
             self._archive.metadata.refresh(self._items, is_partial=True)
             self._archive.damage.refresh(self._archive.target.list(DAMAGE))
-            self._manifests = [own.manifest for own in self._archive.read_backups(self._items) if own.is_usable]
+            self._manifests = [
+                backup.manifest for backup in self._archive.read_backups(self._items) if backup.is_usable
+            ]
         return self._manifests
 
     def _oldest_needed(self, manifests: Iterable[Manifest]) -> Manifest | None:
         """The last backup before the reader's window of time, or else the oldest one."""
         ordered = sorted(manifests, key=lambda manifest: manifest.revision)
         before = [manifest for manifest in ordered if manifest.time_ms <= self._horizon_ms]
-        return next(iter(before[-1:] or ordered), None)
+        if before:
+            return before[-1]
+        return ordered[0] if ordered else None
 
     def _segments(self, directory: str) -> list[Segment]:
         prefix = f"{FOLDER}{directory}/"
-        own = (item for item in self._items if item.name.startswith(prefix))
-        return list(filter(None, (parse_name(item.name.removeprefix(prefix), item.size) for item in own)))
+        in_directory = (item for item in self._items if item.name.startswith(prefix))
+        return list(filter(None, (parse_name(item.name.removeprefix(prefix), item.size) for item in in_directory)))
 
     def _replace_segments(self, directory: str, segments: Sequence[Segment]) -> None:
         prefix = f"{FOLDER}{directory}/"
@@ -198,12 +212,18 @@ def lacks_summary(archive: Archive, directory: str, segments: Sequence[Segment])
     return sum(segment.first >= start for segment in segments) > _UNSUMMARIZED_MAX
 
 
+def _continues_row(segment: Segment, row: Sequence[int]) -> bool:
+    """Whether a segment follows a summary's row without a gap, and in the same hour."""
+    _first, last, time_ms = row
+    return segment.first <= last + 1 and segment.time_ms // _HOUR_MS == time_ms // _HOUR_MS
+
+
 def save_summary(target: Target, directory: str, segments: Sequence[Segment]) -> None:
     """Store a summary of all but the newest segments. `segments` are in order, and may come from an earlier summary."""
     start = segments[-_REAL_SEGMENTS].first
     rows: list[list[int]] = []  # each is [first, last, time_ms]
     for segment in takewhile(lambda segment: segment.first < start, segments):
-        if rows and segment.first <= rows[-1][1] + 1 and segment.time_ms // _HOUR_MS == rows[-1][2] // _HOUR_MS:
+        if rows and _continues_row(segment, rows[-1]):
             rows[-1][1:] = max(rows[-1][1:], [segment.last, segment.time_ms])
         else:
             rows.append([segment.first, segment.last, segment.time_ms])

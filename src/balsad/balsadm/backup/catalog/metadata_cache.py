@@ -47,12 +47,14 @@ class MetadataCache:
         """Take in a listing of the target, or its first part. Raises Problem."""
         names = [item.name for item in items if _NAME.fullmatch(item.name)]
         files = self._files.copy()
-        if names[-1:] != self._names[-1:]:
+        if names[-1:] != self._names[-1:]:  # the target has another newest cache file
             saved = _decode(self._target.get(names[-1]) or b"") if names else {}
             files, self._saved = saved | files, set(saved)
         self._names = names
         self._listed = {item.name: item.etag for item in items if item.etag}
-        self._files = {key: data for key, data in files.items() if is_partial or self._listed.get(key[0]) == key[1]}
+        if not is_partial:  # forget the files that are gone or have changed
+            files = {(name, etag): data for (name, etag), data in files.items() if self._listed.get(name) == etag}
+        self._files = files
 
     def get(self, name: str) -> bytes | None:
         """A file as of the last listing; empty, like a damaged one, if it exceeds the limit. Raises Problem."""

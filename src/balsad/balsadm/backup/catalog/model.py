@@ -172,10 +172,11 @@ class StoredTimeline:
 
     def lacks_changes_after(self, base: Base) -> bool:
         """Whether the lost segment directory may have had later revisions than a full backup."""
-        return self.is_directory_lost and not any(
-            backup.manifest.replaces_changes and self.changes_entry <= backup.manifest.sequence <= base.sequence
-            for backup in self.backups
-        )
+        if not self.is_directory_lost:
+            return False
+        manifests = (backup.manifest for backup in self.backups if backup.manifest.replaces_changes)
+        are_changes_replaced = any(self.changes_entry <= manifest.sequence <= base.sequence for manifest in manifests)
+        return not are_changes_replaced
 
     @property
     def reached(self) -> int:
@@ -194,7 +195,10 @@ class StoredTimeline:
     @property
     def v2_index(self) -> int:
         """The index of the v2 API that a cluster must have reached to continue it; 0 if there is none."""
-        return (backup.manifest.v2_index or 0) if (backup := self.v2_backup) else 0
+        backup = self.v2_backup
+        if backup is None:
+            return 0
+        return backup.manifest.v2_index or 0
 
     @property
     def has_writes(self) -> bool:
@@ -204,7 +208,9 @@ class StoredTimeline:
     @property
     def last_time_ms(self) -> int:
         """When the cluster was last seen in this timeline."""
-        times = [seen.time_ms for seen in self.all_observations] + [own.time_ms for own in self.listed_segments]
+        times = [observation.time_ms for observation in self.all_observations] + [
+            segment.time_ms for segment in self.listed_segments
+        ]
         return max([self.timeline.started_ms, *times])
 
     @property
@@ -274,7 +280,8 @@ class ClusterHistory:
         """The timelines, oldest first, split wherever the history provably changed."""
         branches: list[list[StoredTimeline]] = []
         for stored in self.timelines:
-            if branches and branches[-1][-1].timeline.id == stored.timeline.parent and not stored.timeline.has_diverged:
+            is_child_of_previous = bool(branches) and branches[-1][-1].timeline.id == stored.timeline.parent
+            if is_child_of_previous and not stored.timeline.has_diverged:
                 branches[-1].append(stored)
             else:
                 branches.append([stored])
@@ -282,7 +289,7 @@ class ClusterHistory:
 
     def timeline_of(self, backup_name: str) -> StoredTimeline | None:
         return next(
-            (stored for stored in self.timelines if any(backup_name == own.name for own in stored.backups)), None
+            (stored for stored in self.timelines if any(backup_name == backup.name for backup in stored.backups)), None
         )
 
     def find(self, label: str) -> StoredTimeline:
@@ -317,7 +324,8 @@ class Catalog:
         groups: dict[str, list[StoredTimeline]] = {}
         for stored in self.timelines:
             root = roots[stored.timeline.id]
-            groups.setdefault(min(stored.names, default=root_names.get(root, _UNNAMED + root)), []).append(stored)
+            inherited_name = root_names.get(root, _UNNAMED + root)
+            groups.setdefault(min(stored.names, default=inherited_name), []).append(stored)
         return [
             self._history(group[-1].timeline.cluster_id if key.startswith(_UNNAMED) else key, group)
             for key, group in groups.items()
@@ -328,7 +336,7 @@ class Catalog:
 
         An equal cluster ID is not enough: a timeline without the cluster's name must also have one of its addresses.
         """
-        own: list[StoredTimeline] = []
+        proved: list[StoredTimeline] = []
         unproved: list[StoredTimeline] = []
         for history in self.clusters():
             names = {name for stored in history.timelines for name in stored.names}
@@ -336,12 +344,13 @@ class Catalog:
                 stored.timeline for stored in history.timelines if stored.timeline.cluster_id == cluster.cluster_id
             ]
             if cluster.name and names:
-                own += history.timelines if cluster.name in names else ()
+                if cluster.name in names:
+                    proved += history.timelines
             elif any(set(timeline.addresses) & set(cluster.addresses) for timeline in same_id):
-                own += history.timelines
+                proved += history.timelines
             elif not names and any(not timeline.addresses for timeline in same_id):
                 unproved += history.timelines  # Without addresses, only the cluster ID matches.
-        ids = {stored.timeline.id for stored in own or unproved}
+        ids = {stored.timeline.id for stored in proved or unproved}
         chosen = [stored for stored in self.timelines if stored.timeline.id in ids]
         names = {name for stored in chosen for name in stored.names}
         if len(names) > 1:
@@ -357,8 +366,12 @@ class Catalog:
             return replace(history, unnamed_backup=self._unnamed_backup(cluster.addresses))
         clusters = self.clusters()
         if len(clusters) > 1 and not cluster.cluster_id:  # The cluster is down, so only its addresses are known.
-            here = [own for own in clusters if set(cluster.addresses) & set(own.timelines[-1].timeline.addresses)]
-            clusters = here or clusters
+            at_same_address = [
+                candidate
+                for candidate in clusters
+                if set(cluster.addresses) & set(candidate.timelines[-1].timeline.addresses)
+            ]
+            clusters = at_same_address or clusters
         if len(clusters) > 1:
             raise self._several_clusters()
         return clusters[0] if clusters else history
@@ -370,31 +383,33 @@ class Catalog:
         timelines, taken = list(history.timelines), set(in_use)
         for former in sorted(self.clusters(), key=lambda other: -other.timelines[-1].timeline.sequence):
             names = {name for stored in former.timelines for name in stored.names}
-            first, last = timelines[0].timeline if timelines else None, former.timelines[-1].timeline
-            if not names or names & taken or (first is not None and first.sequence <= last.sequence):
+            if not names or names & taken:
+                continue
+            # Test whether the `last` timeline of the former name precedes the `first` one that is known so far.
+            first = timelines[0].timeline if timelines else None
+            last = former.timelines[-1].timeline
+            if first is not None and first.sequence <= last.sequence:
                 continue
             successor = first or cluster
-            has_same_identity = successor.cluster_id == last.cluster_id and not set(successor.addresses).isdisjoint(
-                last.addresses
-            )
-            if has_same_identity or (first is not None and first.parent == last.id):
+            shares_address = not set(successor.addresses).isdisjoint(last.addresses)
+            has_same_identity = successor.cluster_id == last.cluster_id and shares_address
+            is_parent = first is not None and first.parent == last.id
+            if has_same_identity or is_parent:
                 timelines[:0] = former.timelines
         return replace(history, timelines=tuple(timelines))
 
     def _unnamed_backup(self, addresses: Iterable[str]) -> str:
+        """The newest backup of a cluster without a name that had one of these addresses; empty if there is none."""
         for history in reversed(self.clusters()):
             known = {address for stored in history.timelines for address in stored.timeline.addresses}
-            if (
-                history.backups
-                and not known.isdisjoint(addresses)
-                and not any(stored.names for stored in history.timelines)
-            ):
+            is_named = any(stored.names for stored in history.timelines)
+            if history.backups and not known.isdisjoint(addresses) and not is_named:
                 return history.backups[0].name
         return ""
 
     def _several_clusters(self) -> Problem:
         known = ", ".join(sorted(history.name for history in self.clusters()))
-        choices = "; ".join(f"--timeline {own.timelines[-1].label} ({own.name})" for own in self.clusters())
+        choices = "; ".join(f"--timeline {cluster.timelines[-1].label} ({cluster.name})" for cluster in self.clusters())
         return Problem("several-clusters", code=USAGE, url=self.url, known=known, choices=choices)
 
     def _history(self, name: str, timelines: Sequence[StoredTimeline]) -> ClusterHistory:

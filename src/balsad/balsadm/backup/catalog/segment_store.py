@@ -181,7 +181,7 @@ class ChangeStore:
             raise self.damaged(segment, error) from error
 
     def _unpack(self, segment: Segment, data: bytes) -> bytes:
-        """Raises UnreadableError."""
+        """Decrypt and decompress, as the magic number of each layer says. Raises UnreadableError."""
         try:
             while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
                 if step == AGE and not self._identities:
@@ -281,11 +281,12 @@ class ChangeStore:
         self._mark = max(marks, default=0)
         stored = max(marks or [segment.last for segment in self.segments()], default=0)
         files = [item.name.rpartition("/")[2] for item in self.target.list(self.prefix + _ELECTION)]
+        # Each name begins with the number of its turn, in eight digits.
         number = max((int(name[:8]) for name in files if name[:8].isdecimal()), default=0)
         current_files = [name for name in files if name.startswith(f"{number:08}")]
         has_ended = not number or any(name.endswith(_ENDED) for name in current_files)
         heartbeats = _numbers_after(_HEARTBEAT, current_files)
-        # A target that refuses deletes has several, and the archiver has stopped sending them.
+        # Several heartbeats mean that the target refuses deletes. The archiver has then stopped sending them.
         heartbeat = heartbeats[0] if len(heartbeats) == 1 else 0
         stored = max([stored, *(first - 1 for first in _numbers_after(_FROM, current_files))])
         candidate = self._candidate(number) if number else _UNKNOWN
@@ -318,17 +319,23 @@ class ChangeStore:
         name = self._election_name(self._own_election)
         data = read_record(self.target, name)
         if data is None:
-            # A lifecycle rule leaves the newer files. The mount point of an unmounted disk has none.
-            if not (first_page(self.target, self.prefix) or first_page(self.target, self._records)):
-                raise Problem("target-emptied", url=self.target.url)
-            turn = self.turn()
-            if turn.number > self._own_election or (turn.number < self._own_election and turn.runner):
-                raise ReplacedError
-            self.target.put_new(name, self._election_data)
+            self._rewrite_election(name)
         elif data != self._election_data:
             raise ReplacedError  # The numbers began again after all election files had expired.
         if self.is_replaced():
             raise ReplacedError
+
+    def _rewrite_election(self, name: str) -> None:
+        """Write this archiver's lost election file again. Raises ReplacedError if another archiver is active."""
+        # A bucket's lifecycle rule leaves the newer files. The mount point of an unmounted disk has none.
+        if not (first_page(self.target, self.prefix) or first_page(self.target, self._records)):
+            raise Problem("target-emptied", url=self.target.url)
+        turn = self.turn()
+        is_later_turn = turn.number > self._own_election
+        is_earlier_turn_active = turn.number < self._own_election and bool(turn.runner)
+        if is_later_turn or is_earlier_turn_active:
+            raise ReplacedError
+        self.target.put_new(name, self._election_data)
 
     def announce_start(self, revision: int) -> None:
         """Record the first revision that this archiver will store, for the standbys."""

@@ -69,30 +69,31 @@ def load_catalog(archive: Archive) -> Catalog:
     read = in_order(lambda number: _read_record(archive, number), record_numbers, MANIFESTS_AT_ONCE)
     records = [record for record in read if record is not None]
     anchors = {timeline.id: anchor for timeline, anchor in records}
-    changes_entries = dict(
-        sorted((match[1], int(match[2])) for item in items if (match := _CHANGES_ENTRY.fullmatch(item.name)))
-    )
-    adopted = {match[1]: bytes.fromhex(match[2]) for item in items if (match := _NAME_ENTRY.fullmatch(item.name))}
+    changes_entries = _changes_entries(items)
+    adopted_names = _adopted_names(items)
     directories = _read_directories(archive, items, [timeline for timeline, _ in records], set(changes_entries))
     distrusted = _distrusted(archive, backups)
     observed, backup_names = _records(items), {backup.name for backup in backups}
-    timelines = tuple(
-        replace(
+
+    def with_details(stored: StoredTimeline) -> StoredTimeline:
+        """Add what the files below `timelines/` and the backups' verdicts say about a timeline."""
+        timeline_id = stored.timeline.id
+        return replace(
             stored,
             entries=tuple(
-                entry if entry.name in backup_names else _read_entry(archive, stored.timeline.id, entry)
-                for entry in entries.get(stored.timeline.id, ())
+                entry if entry.name in backup_names else _read_entry(archive, timeline_id, entry)
+                for entry in entries.get(timeline_id, ())
             ),
             is_record_missing=stored.timeline.sequence not in (0, *record_numbers),
-            observations=tuple(seen for seen in observed[stored.timeline.id] if isinstance(seen, Observation)),
-            delays=tuple(delay for delay in observed[stored.timeline.id] if isinstance(delay, Delay)),
-            changes_entry=changes_entries.get(stored.timeline.id, 0),
-            adopted_name=adopted.get(stored.timeline.id, b"").decode(errors="replace"),
-            start_anchor=anchors.get(stored.timeline.id),
+            observations=tuple(record for record in observed[timeline_id] if isinstance(record, Observation)),
+            delays=tuple(record for record in observed[timeline_id] if isinstance(record, Delay)),
+            changes_entry=changes_entries.get(timeline_id, 0),
+            adopted_name=adopted_names.get(timeline_id, ""),
+            start_anchor=anchors.get(timeline_id),
             distrusted={backup.name: distrusted[backup.name] for backup in stored.backups if backup.name in distrusted},
         )
-        for stored in assign_backups((timeline for timeline, _ in records), backups, directories)
-    )
+
+    timelines = tuple(map(with_details, assign_backups((timeline for timeline, _ in records), backups, directories)))
     known_sequences = {stored.timeline.sequence for stored in timelines}
     assigned = {entry.name for stored in timelines for entry in stored.entries}
     return Catalog(
@@ -105,12 +106,25 @@ def load_catalog(archive: Archive) -> Catalog:
     )
 
 
+def _changes_entries(items: Iterable[Item]) -> dict[str, int]:
+    """By timeline ID: the highest SEQUENCE of its `changes-SEQUENCE` files."""
+    matches = (match for item in items if (match := _CHANGES_ENTRY.fullmatch(item.name)))
+    return dict(sorted((match[1], int(match[2])) for match in matches))
+
+
+def _adopted_names(items: Iterable[Item]) -> dict[str, str]:
+    """By timeline ID: the cluster name in its `name-HEX` file."""
+    matches = (match for item in items if (match := _NAME_ENTRY.fullmatch(item.name)))
+    return {match[1]: bytes.fromhex(match[2]).decode(errors="replace") for match in matches}
+
+
 def _read_backups(archive: Archive, items: Sequence[Item], entries: dict[str, list[BackupEntry]]) -> list[Backup]:
     """The full backups in a listing, and those that were completed while it was made."""
     backups = archive.read_backups(items)
     # A listing is not atomic: it may show the entry of a new backup and miss its directory.
     listed = {backup.name for backup in backups} | set(archive.damaged)
-    for name in {entry.name for own in entries.values() for entry in own[-_NEW_BACKUPS_MAX:]} - listed:
+    newest = {entry.name for of_timeline in entries.values() for entry in of_timeline[-_NEW_BACKUPS_MAX:]}
+    for name in newest - listed:
         backups += [backup for backup in archive.read_backups(archive.target.list(f"{name}/")) if backup.name == name]
     return backups
 
@@ -152,7 +166,8 @@ def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
             rows = [row for row in stored.segments if not row.size and row.first <= segment.first <= row.last]
             rests = [replace(row, first=segment.last + 1) for row in rows if row.last > segment.last]
             stored = replace(stored, segments=tuple(sorted({*stored.segments, *rests} - set(rows))))
-            files += [file] if rows else []
+            if rows:
+                files.append(file)
     return replace(stored, damaged_files=tuple(files))
 
 
@@ -175,18 +190,18 @@ def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
     entries: dict[str, list[BackupEntry]] = {}
     for item in items:
         if match := _ENTRY.fullmatch(item.name):
-            entries.setdefault(match[1], []).append(BackupEntry(int(match[2]), int(match[3]), int(match[4]), match[5]))
+            timeline_id, sequence, revision, auth_revision, name = match.groups()
+            entry = BackupEntry(int(sequence), int(revision), int(auth_revision), name)
+            entries.setdefault(timeline_id, []).append(entry)
     return entries
 
 
 def _read_entry(archive: Archive, timeline_id: str, entry: BackupEntry) -> BackupEntry:
     data = archive.metadata.get(_entry_name(timeline_id, entry)) or b""
     record = parse_record(data.decode(errors="replace"))
-    return (
-        replace(entry, recorded=record)
-        if isinstance(record, Observation) and record.revision == entry.revision
-        else entry
-    )
+    if isinstance(record, Observation) and record.revision == entry.revision:
+        return replace(entry, recorded=record)
+    return entry
 
 
 def _records(items: Iterable[Item]) -> defaultdict[str, list[Record]]:

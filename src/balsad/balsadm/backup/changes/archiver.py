@@ -60,6 +60,8 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.storage.errors import StorageError
 
 _TIMELINE_PAUSE_S_MAX: Final = 600.0
+_REPEAT_PAUSES: Final = 4
+"""A timeline that follows the previous one within this many pauses doubles the pause."""
 _ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)
 
 
@@ -214,6 +216,7 @@ class Archiver:
     # ---- finding the timeline
 
     def _attempt(self) -> None:
+        """Make one pass through the diagram at the top, with a new connection."""
         self._check_policy()
         # Queued segments may be all that is left of the cluster: store them without waiting for it.
         catalog = timelines.load_catalog(self._archive)
@@ -246,19 +249,15 @@ class Archiver:
             raise
 
     def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
+        """The cluster's timelines, or else those that contain the timeline which this archiver has followed."""
         history = catalog.history_of(cluster)
         if history.timelines or self._timeline is None:
             return history
         # A cluster without a name was restored under a new ID.
-        own_id = self._timeline.id
-        return next(
-            (
-                candidate
-                for candidate in catalog.clusters()
-                if any(own.timeline.id == own_id for own in candidate.timelines)
-            ),
-            history,
-        )
+        for candidate in catalog.clusters():
+            if any(stored.timeline.id == self._timeline.id for stored in candidate.timelines):
+                return candidate
+        return history
 
     def _archive_timeline(self, attempt: _Attempt) -> None:
         """Win the election for the current timeline and extend it, or start a new one if the cluster has left it."""
@@ -290,6 +289,7 @@ class Archiver:
             store.end_turn()
 
     def _adopt(self, history: ClusterHistory, timeline: Timeline, *, is_new: bool) -> None:
+        """Make a timeline the current one. If it `is_new`, report that it was started."""
         self._timeline, self._break, self._new_anchor = timeline, None, None
         self.dropped_revision = 0
         if is_new:
@@ -315,7 +315,7 @@ class Archiver:
         timeline = timelines.create_timeline(self._archive.target, attempt.catalog, planned, stored_anchor)
         if timeline is None:
             return False
-        is_repeated = elapsed_s < 4 * self._timeline_pause_s
+        is_repeated = elapsed_s < _REPEAT_PAUSES * self._timeline_pause_s
         doubled_s = min(_TIMELINE_PAUSE_S_MAX, 2 * self._timeline_pause_s)
         self._timeline_pause_s = doubled_s if is_repeated else self._timings.timeline_pause_s
         self._timeline_started_s = time.monotonic()
@@ -426,9 +426,11 @@ class Archiver:
         return self._options.check_policy().is_replaced_key(turn.candidate.recipients) and bool(turn.number)
 
     def _wait_for_takeover(self, attempt: _Attempt, standby: Standby, current: StoredTimeline) -> bool:
+        """Stand by until this archiver should take over. Returns False if it must stop, or a timeline was started."""
         while not self._stop.wait(self._timings.election_poll_s):
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
-            verdict = standby.poll(header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1)
+            is_same_cluster = f"{header.cluster_id:x}" == current.timeline.cluster_id
+            verdict = standby.poll(header.revision if is_same_cluster else -1)
             if verdict is not StandbyDecision.WAIT:
                 return verdict is StandbyDecision.TAKE_OVER
             if standby.is_due and self._may_replace(standby.turn):
@@ -498,15 +500,16 @@ class Archiver:
     def _hooks(
         self, timeline: Timeline, anchor: Anchor, scheduler: Scheduler, is_over: Callable[[], bool]
     ) -> WatchHooks:
-        pending = [events.Archiving(timeline.label, anchor.revision + 1)]
+        """The watcher's callbacks. They report `Archiving` once, as soon as changes are known to be stored again."""
+        unreported = [events.Archiving(timeline.label, anchor.revision + 1)]
 
         def resume_at(revision: int) -> None:
             # After a failure of the local disk, a new connection alone does not show that archiving works again.
             if revision >= self.dropped_revision:
                 self.dropped_revision = 0
                 self._clear_error()
-                if pending:
-                    self._emit(pending.pop())
+                if unreported:
+                    self._emit(unreported.pop())
 
         def on_connected() -> None:
             resume_at(anchor.revision)
@@ -542,7 +545,11 @@ class Archiver:
         is_superseded: threading.Event,
         is_replaced: threading.Event,
     ) -> None:
-        """In a thread: the blocking checks of the active archiver."""
+        """In a thread, until `is_done`: send the active archiver's signs of life, and check that it may continue.
+
+        It sets `is_replaced` if another archiver has taken over, and `is_superseded` if the timeline or the policy is
+        no longer the current one.
+        """
         catalog, timeline_id = attempt.catalog, attempt.history.timelines[-1].timeline.id
         heartbeats, polls, pause_s = Heartbeats(store, self._timings), count(), 0.0
         pulsing = Pulsing(store, self._timings, self._emit)
@@ -560,7 +567,7 @@ class Archiver:
                     if outbox.error is None:
                         pulsing.poll(now_s, watcher.observer.last, outbox.stored)
                     heartbeats.poll(now_s, watcher.observer.last, outbox.stored, has_leases=watcher.lister.has_leases)
-                if next(polls) % IDLE_POLLS:
+                if next(polls) % IDLE_POLLS:  # the checks below are not urgent
                     continue
                 store.check_elected()
                 self._options.check_policy()

@@ -70,7 +70,7 @@ class SegmentBuilder:
 
     def add(self, events: bytes, now_ms: int) -> None:
         """Add the events of a response, except those of the overlap. Raises SkippedError, SegmentError."""
-        at, end, begin = 0, len(events), 0
+        at, end, begin = 0, len(events), 0  # `begin` is the offset of the first event after the overlap
         known = self._known_leases
         last = self.next_revision - 1
         while at < end:
@@ -100,10 +100,11 @@ class SegmentBuilder:
         """Record when a revision was reached: as a range if it arrived late, otherwise to within MOMENT_MS."""
         moments = self._moments
         complete_ms = self.lag.complete_ms(self.next_revision - 1)
-        if self.next_revision <= self._backlog_end or now_ms - complete_ms > TIME_TOLERANCE_MS:
-            moments.append(Moment(revision, now_ms, complete_ms or 1))
+        is_late = self.next_revision <= self._backlog_end or now_ms - complete_ms > TIME_TOLERANCE_MS
+        if is_late:
+            moments.append(Moment(revision, now_ms, since_ms=complete_ms or 1))  # 0 would mean an exact time
         elif moments and not moments[-1].since_ms and 0 <= now_ms - moments[-1].time_ms < MOMENT_MS:
-            moments[-1] = Moment(revision, moments[-1].time_ms)
+            moments[-1] = Moment(revision, moments[-1].time_ms)  # it shares the previous exact time
         else:
             moments.append(Moment(revision, now_ms))
 

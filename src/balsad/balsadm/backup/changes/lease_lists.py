@@ -34,7 +34,10 @@ class LeaseLister:
         self._due_s = 0.0
 
     async def poll(self, member: Client, revision: int, is_same_history: Callable[[], bool]) -> None:
-        """`revision` is one that the member has already reached."""
+        """List the leases, unless polling is paused. `revision` is one that the member has already reached.
+
+        The list is dropped unless `is_same_history` confirms that the cluster was not restored meanwhile.
+        """
         while self._is_polling:
             await sleep(member.loop, 0.005)
         if member.loop.time() < self._due_s:
@@ -61,6 +64,7 @@ class LeaseLister:
         return taken
 
     async def _read(self, member: Client, revision: int) -> LeaseList | None:
+        """List the leases and request the unknown TTLs. Returns None if there are too many, or a TTL is missing."""
         response = await member.lease.list(timeout=self._timeout_s)
         self.has_leases = bool(response.leases)
         time_ms, deadline_s = self._now_ms(), member.loop.time() + _LOOKUP_S

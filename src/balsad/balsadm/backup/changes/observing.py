@@ -33,7 +33,9 @@ async def read_auth(
     try:
         status = await member.auth.status(timeout=timeout_s)
     except (UserEmptyError, PermissionDeniedError):
-        return AuthState(previous.revision, is_enabled=True) if previous and not previous.is_enabled else None
+        if previous and not previous.is_enabled:  # the refusal shows that authentication was enabled since
+            return AuthState(previous.revision, is_enabled=True)
+        return None
     except RequestError as error:
         if status_code(error) != Code.UNIMPLEMENTED:
             raise
@@ -45,6 +47,7 @@ async def read_auth(
         return None
     if previous == AuthState(revision, is_enabled=True):
         return previous  # `auth disable` raises the revision, and etcd logs each failed login.
+    # A login with an empty name fails in different ways with and without authentication.
     try:
         with suppress(AuthFailedError):
             await member.auth.authenticate("", "", timeout=timeout_s)
@@ -95,6 +98,7 @@ class Observer:
         return self.last
 
     async def _read_revision(self, member: Client) -> tuple[int, int]:
+        """Return the time before the request, and the cluster's revision."""
         time_ms = self._now_ms()
         try:
             return time_ms, (await read_position(member, self._timeout_s)).revision
@@ -187,10 +191,13 @@ class Heartbeats:
             self._due_s = now_s + self._interval_s
 
     def _write(self, observation: Observation, stored_revision: int) -> None:
+        """Store an observation, and delete the earlier ones that it makes needless."""
         self._store.put_record(observation)
         # The first and the last observation of a state of users delimit its period.
-        same = [old for old in self._written if old.auth == observation.auth]
-        outdated = [old for old in same[1:] if old.revision == observation.revision or old.revision < stored_revision]
-        self._written = [*(old for old in same if old not in outdated), observation]
+        with_same_users = [old for old in self._written if old.auth == observation.auth]
+        outdated = [
+            old for old in with_same_users[1:] if old.revision == observation.revision or old.revision < stored_revision
+        ]
+        self._written = [*(old for old in with_same_users if old not in outdated), observation]
         with suppress(Problem):  # Some targets refuse all deletes.
             self._store.remove_records(outdated)

@@ -211,17 +211,17 @@ class Outbox:
     def _send_delay(self, delay: Delay) -> None:
         """Overlapping delays become one file: an overloaded archiver reports one with each segment."""
         previous = self._last_delay
+        extended = None
         if previous is not None and previous.since_ms <= delay.since_ms <= previous.time_ms < delay.time_ms:
-            delay = Delay(previous.since_ms, delay.time_ms)
-        else:
-            previous = None
+            extended, delay = previous, Delay(previous.since_ms, delay.time_ms)
         self._store.put_record(delay)
         self._last_delay = delay
-        if previous is not None:
+        if extended is not None:
             with suppress(Problem):  # Some targets refuse all deletes.
-                self._store.remove_records([previous])
+                self._store.remove_records([extended])
 
     def _send(self, segment: Segment, anchor: Anchor | None) -> None:
+        """Store the oldest queued segment and its high-water mark. One from an earlier run has no `anchor`."""
         try:
             packed = Path(self._path(segment, QUEUED)).read_bytes()
         except FileNotFoundError:
@@ -253,7 +253,8 @@ class Outbox:
 
     def _dequeue(self) -> None:
         with self._changed:
-            self.queued_bytes -= self._queue.pop(0)[0].size
+            segment, _anchor = self._queue.pop(0)
+            self.queued_bytes -= segment.size
             self._changed.notify_all()
 
     def _remove_old_marks(self) -> None:
@@ -274,9 +275,11 @@ class Outbox:
         self._merge(run, level)
 
     def _merge(self, run: Sequence[Segment], level: int) -> None:
+        """Replace a run of stored segments by one segment of the next level, in the target and on the local disk."""
         paths = [Path(self._path(segment, f".{level}")) for segment in run]
         try:
             # If the target never deletes, merged files beside the small ones would only take more space.
+            # `_delete([])` retries the deletes that were refused before.
             if len(run) < 2 or not self._delete([]):
                 return
             packed = _pack_together(lambda: map(self._read, run, paths), self._compressor.steps[0])
@@ -320,5 +323,5 @@ def _pack_together(read_all: Callable[[], Iterable[bytes]], step: str) -> bytes:
         size = sum(map(len, read_all()))  # Readers need it in the frame's header.
         stream = zstandard.ZstdCompressor(level=3, write_checksum=True).compressobj(size=size)
         return b"".join([*map(stream.compress, read_all()), stream.flush()])
-    gzip = zlib.compressobj(wbits=31)
+    gzip = zlib.compressobj(wbits=31)  # 31 selects the gzip format
     return b"".join([*map(gzip.compress, read_all()), gzip.flush()])

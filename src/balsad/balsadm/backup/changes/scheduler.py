@@ -71,9 +71,10 @@ def backup_cause(
     if auth is not None and not (_has_users(chain.base.auth, auth) and users_periods(stored)[-1].bases):
         return BackupCause.USERS
     every_ms = int(every_s * 1000)
-    if every_ms and (chain.base.time_ms - offset_ms) // every_ms < (now_ms - offset_ms) // every_ms:
-        return BackupCause.SCHEDULE
-    return None
+    if not every_ms:
+        return None
+    backup_interval, present_interval = (chain.base.time_ms - offset_ms) // every_ms, (now_ms - offset_ms) // every_ms
+    return BackupCause.SCHEDULE if backup_interval < present_interval else None
 
 
 def _is_newest_backup_damaged(stored: StoredTimeline) -> bool:
@@ -184,11 +185,13 @@ class Scheduler:
             return self._timings.backup_check_s
 
     def _back_off(self) -> float:
+        """Postpone the next backup after a failure, twice as long each time. Returns the pause."""
         pause_s, self._retry_s = self._retry_s, min(_RETRY_S_MAX, 2 * self._retry_s)
         self._next_backup_s = time.monotonic() + pause_s
         return pause_s
 
     def _load(self, archive: Archive | None = None) -> tuple[ClusterHistory, StoredTimeline]:
+        """Read the catalog, and return the cluster's history and this timeline. A removed record is written again."""
         catalog = load_catalog(archive or self._archive)
         for history in catalog.clusters():
             for stored in history.timelines:
@@ -211,13 +214,12 @@ class Scheduler:
         history, stored = self._load()
         every_s, now_ms = self._options.every_s, self._now_ms()
         self._archive.metadata.save()
+        # Compare the keys, unless this scheduler has already taken a backup for them and they are still current.
         is_replaced = any(generation.is_replaced_key(backup.manifest.recipients) for backup in stored.backups[:1])
         keys = None if self._keys == self._saved_keys and not is_replaced else self._keys
-        offset_ms, time_of_day_s = 0, self._options.time_of_day_s
-        if time_of_day_s is not None:
-            offset_ms = 1000 * (time_of_day_s - time.localtime(now_ms / 1000).tm_gmtoff)
+        offset_ms = self._interval_offset_ms(now_ms)
         cause = backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms)
-        if generation.withdrawn_ms != self._withdrawn_ms:
+        if generation.withdrawn_ms != self._withdrawn_ms:  # a change of the key was reverted
             self._withdrawn_ms = generation.withdrawn_ms
             if all(base.time_ms < generation.withdrawn_ms for base in stored.bases):
                 self._needs_backup.set()
@@ -229,6 +231,22 @@ class Scheduler:
         self._retry_s = self._timings.backup_retry_s
         self._emit(events.BackupNotDue())
         self._verify_chain(stored)
+        self._apply_retention(history, stored, now_ms)
+        check_s = self._timings.backup_check_s
+        if not every_s:
+            return check_s
+        until_next_interval_s = every_s - (now_ms - offset_ms) / 1000 % every_s
+        return min(check_s, until_next_interval_s + 1)
+
+    def _interval_offset_ms(self, now_ms: int) -> int:
+        """When the intervals of full backups begin, after midnight in UTC."""
+        time_of_day_s = self._options.time_of_day_s
+        if time_of_day_s is None:
+            return 0
+        return 1000 * (time_of_day_s - time.localtime(now_ms / 1000).tm_gmtoff)
+
+    def _apply_retention(self, history: ClusterHistory, stored: StoredTimeline, now_ms: int) -> None:
+        """Remove the expired segments. Of consecutive refusals, only the first is reported."""
         try:
             self._remove_expired(history, stored, now_ms - int(self._options.keep_s * 1000))
             self._is_delete_refused = False
@@ -236,11 +254,6 @@ class Scheduler:
             if not self._is_delete_refused:
                 self._emit(events.DeleteRefused(problem))
             self._is_delete_refused = True
-        check_s = self._timings.backup_check_s
-        if not every_s:
-            return check_s
-        until_next_interval_s = every_s - (now_ms - offset_ms) / 1000 % every_s
-        return min(check_s, until_next_interval_s + 1)
 
     def _remove_expired(self, history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> None:
         """Remove the segments that no time from `before_ms` on needs.
@@ -251,19 +264,19 @@ class Scheduler:
         is_unsummarized = lacks_summary(archive, directory, stored.segments)
         if archive.skipped or is_unsummarized:
             try:
-                archive.target.delete([f"{SUMMARIES}{directory}/test"])
+                archive.target.delete([f"{SUMMARIES}{directory}/test"])  # no such file: this tests the permission
             except Problem:
                 if is_unsummarized:
                     save_summary(archive.target, directory, stored.segments)
                 raise
-        if archive.skipped:
+        if archive.skipped:  # Deletes work again, but the listing has left out the files that had piled up.
             if time.monotonic() < self._purge_s:
                 return
-            self._purge_s, whole = time.monotonic() + _PURGE_S, Archive(archive.target, EVERYTHING)
-            history = self._load(whole)[0]
-            archive.target.delete([item.name for item in whole.items if item.name.startswith(SUMMARIES)])
+            self._purge_s, exhaustive = time.monotonic() + _PURGE_S, Archive(archive.target, EVERYTHING)
+            history = self._load(exhaustive)[0]
+            archive.target.delete([item.name for item in exhaustive.items if item.name.startswith(SUMMARIES)])
         # The segments that lead to a backup within the window are kept, so that one need not be read.
-        recent = {base.name for own in history.timelines for base in own.bases if base.time_ms > before_ms}
+        recent = {base.name for timeline in history.timelines for base in timeline.bases if base.time_ms > before_ms}
         trusted = self._intact_backups | recent
         unreadable = check_before_segments_expire(archive, history, before_ms, trusted)
         self._intact_backups = trusted - recent
@@ -284,7 +297,8 @@ class Scheduler:
         self._saved_keys = keys
         self._needs_backup.clear()
         self._retry_s = self._timings.backup_retry_s
-        self._next_backup_s = started_s + (self._timings.backup_pause_s if keys == self._keys else 0)
+        have_keys_changed = keys != self._keys
+        self._next_backup_s = started_s + (0 if have_keys_changed else self._timings.backup_pause_s)
         return 0
 
     def _verify_chain(self, stored: StoredTimeline) -> None:

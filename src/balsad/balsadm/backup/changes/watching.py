@@ -49,6 +49,7 @@ from balsad.server.offline.db_file import compacted_revision, open_view
 
 _SEGMENT_BYTES_MAX: Final = 8 << 20
 _RECONNECT_S: Final = 0.2
+_POLL_S: Final = 0.005
 _ALL_REVISIONS: Final = 1 << 62
 """As the end of a backlog: no revision of a snapshot has an exact time."""
 _TRANSIENT: Final = (Code.UNAVAILABLE, Code.INTERNAL, Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNKNOWN)
@@ -112,7 +113,9 @@ class Watcher:
         self.lister = LeaseLister(hooks.now_ms, self._timings.request_s)
         self._endpoint = ""
         self._progress_s = self._loop.time()
+        """When events last arrived, or the member was seen to have none."""
         self._silence_s = self._timings.silence_s
+        """For how long a member may make no progress before it is given up."""
         self._is_cutting = False
         """A segment is about to be ended, and waits for the TTLs of its leases."""
         self._failure: Exception | None = None
@@ -138,6 +141,7 @@ class Watcher:
         return None
 
     async def _watch_one_member(self) -> Break | None:
+        """Choose a member, check that it has not gone back, and read its changes until the stream ends."""
         cluster_ids = self._timeline.cluster_id, self._options.expected_id()
         is_reconnecting, self._stream = bool(self._endpoint), None
         self._endpoint = await choose_endpoint(self._client, cluster_ids, avoid=self._endpoint)
@@ -170,6 +174,7 @@ class Watcher:
                     self._cut()
 
     async def _watch(self, member: Client, cluster_revision: int) -> Break | None:
+        """Open a stream, compare its first events with the anchor, and read it while the periodic tasks run."""
         anchor = self._anchor
         overlap = await open_overlap(member, anchor.first, anchor.revision)
         tasks = []
@@ -180,7 +185,8 @@ class Watcher:
             if overlap.cluster_id != self._timeline.cluster_id:
                 return Break(Reason.CLUSTER_ID)
             # A timeline that starts at the compaction revision has no events to compare.
-            if not (self._is_new and anchor.first > anchor.revision) and (timeline_break := overlap.check(anchor)):
+            has_nothing_to_compare = self._is_new and anchor.first > anchor.revision
+            if not has_nothing_to_compare and (timeline_break := overlap.check(anchor)):
                 return timeline_break
             self._is_new = False
             self._progress_s = self._loop.time()
@@ -204,12 +210,13 @@ class Watcher:
             overlap.close()
 
     async def _read(self, member: Client, stream: RpcStream, data: bytes) -> None:
+        """Add `data`, and then the stream's events, to the current segment. Returns only if the outbox was full."""
         builder = self._builder
         while True:
             if data:
                 # Do not let new leases keep a segment waiting indefinitely.
                 while self._is_cutting:
-                    await sleep(self._loop, 0.005)
+                    await sleep(self._loop, _POLL_S)
                 builder.add(data, self._hooks.now_ms())
                 self._progress_s, self._silence_s = self._loop.time(), self._timings.silence_s
                 if builder.new_leases:
@@ -277,6 +284,7 @@ class Watcher:
     async def _repeat(
         self, interval_s: float, work: Callable[[Client], Coroutine[Any, Any, None]], member: Client, stream: RpcStream
     ) -> None:
+        """Call `work` at intervals until it fails or the archiver stops. Then cancel the stream, which ends `_read`."""
         try:
             while not self._hooks.should_stop():
                 await work(member)
@@ -308,21 +316,22 @@ class Watcher:
         if (delay := self._builder.delay) is not None and delay.since_ms < self._anchor_ms < delay.time_ms:
             delay = replace(delay, since_ms=self._anchor_ms)  # Earlier times are in the stored segments.
         lists = self.lister.take(self._builder.next_revision - 1) if self._builder.size else []
-        done = self._builder.cut(self._leases.ttls, self._term, lists)
-        if done is not None:
-            segment, data, anchor = done
-            anchor = replace(anchor, index=self._index)
-            self._leases.ttls.clear()
-            try:
-                if delay is not None:
-                    self._outbox.put_record(delay)
-                self._outbox.put(segment, data, anchor)
-            except Problem as problem:
-                self._failure = problem
-                self._hooks.on_dropped(segment.last)
-                raise
-            self._anchor = anchor
-            self._hooks.on_queued(segment.last)
+        finished = self._builder.cut(self._leases.ttls, self._term, lists)
+        if finished is None:
+            return
+        segment, data, anchor = finished
+        anchor = replace(anchor, index=self._index)
+        self._leases.ttls.clear()
+        try:
+            if delay is not None:
+                self._outbox.put_record(delay)
+            self._outbox.put(segment, data, anchor)
+        except Problem as problem:
+            self._failure = problem
+            self._hooks.on_dropped(segment.last)
+            raise
+        self._anchor = anchor
+        self._hooks.on_queued(segment.last)
 
     async def _poll_revision(self, member: Client) -> None:
         """Measure the lag. Raises StreamEndedError if the member has stopped delivering events."""
@@ -345,7 +354,7 @@ class Watcher:
 
     async def _observe(self, member: Client) -> None:
         while self._is_observing:
-            await sleep(self._loop, 0.005)
+            await sleep(self._loop, _POLL_S)
         self._is_observing = True
         try:
             with suppress(RequestError):  # `_poll_revision` gives up a member that keeps failing.

@@ -62,10 +62,9 @@ def store_policy(settings: BackupSettings, target: Target) -> None:
     if public == _read(target, names) or load_generation(target, cluster).updates_for(own_table(settings)):
         return
     number = int(names[-1].rpartition("/")[2][:8]) + 1 if names else 1
-    if (
-        target.put_new(f"{policy_prefix(cluster)}{number:08}.json", encode_checksummed({"backup": public}, _FORMAT))
-        and names
-    ):
+    data = encode_checksummed({"backup": public}, _FORMAT)
+    is_stored = target.put_new(f"{policy_prefix(cluster)}{number:08}.json", data)
+    if is_stored and names:
         with suppress(Problem):  # Some targets refuse all deletes.
             target.delete(names)
 
@@ -110,7 +109,8 @@ def stored_recipients(archive: Archive, cluster: ClusterIdentity) -> list[str]:
     """The keys for which a target's backups of a cluster are encrypted: by its policy, or else by its newest backup."""
     policy, generation = load_policy(archive.target, cluster.name), load_generation(archive.target, cluster.name)
     if policy is not None or generation.settings:
-        return list(generation.applied_to(generation.settings if policy is None else policy).get("recipients", ()))
+        current = generation.applied_to(generation.settings if policy is None else policy)
+        return list(current.get("recipients", ()))
     catalog = load_catalog(archive)
     history = catalog.history_of(cluster)
     # After the loss of the cluster file, the cluster may have been added under another name.

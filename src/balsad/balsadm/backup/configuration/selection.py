@@ -77,7 +77,8 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
     else:
         history = select_history(settings, catalog)
         label = settings.timeline
-        if backups := history.find(label).backups if label else history.backups:
+        backups = history.find(label).backups if label else history.backups
+        if backups:
             return history, backups[0]
         if archive.damaged:
             raise Problem("manifest-altered", name=archive.damaged[0], url=archive.target.url)
@@ -111,6 +112,7 @@ class TargetHistory:
         return redact(self.settings.text("target") or self.archive.target.url)
 
     def is_behind(self, other: TargetHistory) -> bool:
+        """Whether the other target has later data. Backups of another cluster are behind any of this cluster."""
         if self.history.timelines and other.history.timelines:
             is_foreign = is_of_other_cluster(self.settings, self.history)
             if is_foreign != is_of_other_cluster(other.settings, other.history):
@@ -147,11 +149,10 @@ def load_targets(
         try:
             if patient and len(per_target) > 1:
                 require_response(target_settings)
-            archive = (
-                Archive(target_settings.target(patient=patient), scope)
-                if scope
-                else target_settings.recent_archive(patient=patient)
-            )
+            if scope:
+                archive = Archive(target_settings.target(patient=patient), scope)
+            else:
+                archive = target_settings.recent_archive(patient=patient)
             target = _read_target(target_settings, archive, name)
             if with_queue and (files := _queued_for(target)):
                 target = _read_target(
@@ -163,6 +164,7 @@ def load_targets(
         except Problem as problem:
             problems[redact(target_settings.text("target"))] = problem
     if not readable:
+        # A target that cannot be read matters more than one that lacks the backup.
         raise min(problems.values(), key=lambda problem: isinstance(problem, BackupMissing))
     return Targets(readable, problems)
 

@@ -88,11 +88,10 @@ def claim(
     prefix = f"{CLAIMS}{cluster_id}/"
     while True:
         now = clock()
-        interval_s = once_per_s or HOUR_S
-        begin = datetime.fromtimestamp(now.timestamp() // interval_s * interval_s, UTC)
-        slot = f"{prefix}{begin:%Y%m%dT%H%M}" + (f"{begin:%S}" if interval_s % 60 else "")
+        slot = prefix + _slot_name(now, once_per_s or HOUR_S)
         names = _names(target, prefix)
         in_slot = [name for name in names if name.partition("-")[0] == slot]
+        # Only the newest claim can be in the way: that of this interval, or else the last one of any.
         for name in in_slot[-1:] or names[-1:]:
             holder = _holder(target, name, now)
             if holder is None or holder.backup == abandoned or holder.cluster.differs_from(cluster):
@@ -103,7 +102,10 @@ def claim(
                 earlier_claims = [other for other in names if _order(other) < _order(in_slot[0])]
                 if not _is_overtaken(target, holder, earlier_claims, now):
                     return holder
-        name = f"{slot}-{_order(in_slot[-1])[1] + 1}" if in_slot else slot
+        name = slot
+        if in_slot:
+            _, last_number = _order(in_slot[-1])
+            name = f"{slot}-{last_number + 1}"
         backup = _new_name(target, now, runner)
         if not target.is_exclusive and _names(target, prefix) != names:
             continue  # another runner was faster, and this claim would replace theirs
@@ -111,6 +113,12 @@ def claim(
         facts |= {"cluster": cluster.name, "addresses": " ".join(cluster.addresses), "renews": "yes"}
         if put_own(target, name, facts):
             return Claim(name, backup)
+
+
+def _slot_name(now: datetime, interval_s: int) -> str:
+    """The beginning of the present interval, such as `20261218T1500`; with seconds unless it is whole minutes long."""
+    begin = datetime.fromtimestamp(now.timestamp() // interval_s * interval_s, UTC)
+    return f"{begin:%Y%m%dT%H%M%S}" if interval_s % 60 else f"{begin:%Y%m%dT%H%M}"
 
 
 @contextmanager
@@ -173,6 +181,7 @@ def _names(target: Target, prefix: str) -> list[str]:
 
 
 def _order(name: str) -> tuple[str, int]:
+    """Split a claim's name into its interval and its number within that."""
     slot, _, number = name.partition("-")
     return slot, int(number) if number.isdigit() else 1
 

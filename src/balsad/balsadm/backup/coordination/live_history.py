@@ -90,9 +90,10 @@ def refuse_live_history(
 
 
 def _heartbeat_wait_s(stored: StoredTimeline, turn: Election) -> float:
-    """An archiver that sends no pulses shows a sign of life only with each heartbeat."""
+    """How long to wait for an archiver without pulses: just over one heartbeat, unless it has long been silent."""
     last_s = _last_sign_ms(stored) / 1000
-    return 1.1 * HEARTBEAT_S if turn.runner and time.time() - last_s < 3 * HEARTBEAT_S else 0
+    may_be_alive = turn.runner and time.time() - last_s < 3 * HEARTBEAT_S
+    return 1.1 * HEARTBEAT_S if may_be_alive else 0
 
 
 def _last_sign_ms(stored: StoredTimeline) -> int:

@@ -62,7 +62,8 @@ def digest_revisions(messages: Iterable[bytes], first: int, last: int) -> dict[i
                 break
             if change.revision >= first:
                 # A delete is identified by its key: a snapshot stores nothing else about it.
-                body = data[change.start : change.key_end if change.is_deletion else change.end]
+                end = change.key_end if change.is_deletion else change.end
+                body = data[change.start : end]
                 kind = b"D" if change.is_deletion else b"P"
                 hashes.setdefault(change.revision, hashlib.sha256()).update(kind + len(body).to_bytes(4, "big") + body)
     return {revision: digest.hexdigest()[:_DIGEST_CHARS] for revision, digest in hashes.items()}
@@ -78,8 +79,8 @@ def make_anchor(revision: int, digests: Mapping[int, str], term: int = 0, index:
     first = revision + 1
     while first - 1 in digests and first > overlap_start(revision):
         first -= 1
-    own = tuple(digests[number] for number in range(first, revision + 1))
-    return Anchor(revision, first, _combined(own), own, term, index)
+    consecutive = tuple(digests[number] for number in range(first, revision + 1))
+    return Anchor(revision, first, _combined(consecutive), consecutive, term, index)
 
 
 def _combined(digests: Iterable[str]) -> str:
@@ -126,7 +127,7 @@ def check_events(anchor: Anchor, found: Mapping[int, str], compacted: int) -> Br
     if _combined(found.get(number, "") for number in range(anchor.first, anchor.revision + 1)) == anchor.digest:
         return None
     stored = anchor.by_revision
-    if not stored:
+    if not stored:  # An encrypted target has only the combined digest, so the revisions cannot be compared singly.
         return Break(Reason.COMPACTED if compacted >= anchor.first else Reason.EVENTS)
     comparable = [number for number in stored if number > compacted]
     if not comparable:

@@ -27,12 +27,12 @@ PUT_BYTES: Final = 17
 def events_after(view: View, revision: int) -> Iterator[bytes]:
     """The encoded events after a revision, in batches of whole revisions."""
     parts: list[bytes] = []
-    size, last = 0, b""
+    size, previous_revision = 0, b""
     for name, value in rows_after(view, revision):
-        if size >= _BYTES_AT_ONCE and name[:8] != last:
+        if size >= _BYTES_AT_ONCE and name[:8] != previous_revision:
             yield b"".join(parts)
             parts, size = [], 0
-        last = name[:8]
+        previous_revision = name[:8]
         parts.append(_event(name, value))
         size += len(parts[-1])
     if parts:
@@ -61,9 +61,9 @@ def rows_after(view: View, revision: int) -> Iterator[tuple[bytes, bytes]]:
         batches, start = view.batches_between(schema.KEY, start, _END, _BYTES_AT_ONCE)
         for data, at, key_sizes, value_sizes in batches:
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
-                value = at + key_size
-                yield data[at:value], data[value : value + value_size]
-                at = value + value_size
+                value_start = at + key_size
+                yield data[at:value_start], data[value_start : value_start + value_size]
+                at = value_start + value_size
 
 
 def _event(name: bytes, value: bytes) -> bytes:

@@ -95,6 +95,7 @@ def read_guards(target: Target, cluster: str, items: Iterable[Item]) -> list[Gua
             newest.setdefault(match[1], item)
     records = []
     for guard, item in newest.items():
+        # If the record was replaced after the listing, list this guard again.
         record = _read(target, [item]) or _read(target, first_page(target, _prefix(cluster, guard))[:2])
         if record is not None and record.role != Role.REMOVED:
             records.append(replace(record, id=guard))  # A guard keeps its directory if its host is renamed.
@@ -113,9 +114,11 @@ def without_succeeded(guards: Sequence[GuardRecord], now: float) -> list[GuardRe
     guards = [old for old in guards if not any(_is_renamed(old, new) for new in guards)]
     gone = [old for old in guards if any(new.host == old.host and new.installed > old.time for new in guards)]
     # Each running guard takes the place of at most one that stopped reporting before it was installed.
+    # Those on reinstalled hosts are matched first, and then the most recently seen.
     install_times = sorted(guard.installed for guard in guards if guard.is_running(now))
     for guard in sorted(guards, key=lambda guard: (guard not in gone, -guard.time)):
-        if (guard in gone or guard.is_lost(now)) and install_times and install_times[-1] > guard.time:
+        has_stopped_reporting = guard in gone or guard.is_lost(now)
+        if has_stopped_reporting and install_times and install_times[-1] > guard.time:
             install_times.pop()
             gone.append(guard)
     return [guard for guard in guards if guard not in gone]

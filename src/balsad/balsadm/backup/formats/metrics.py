@@ -42,7 +42,7 @@ def write_metrics(
     """
     if is_copy:
         values = {f"copy_{metric}": value for metric, value in values.items()}
-    known: dict[tuple[str, str], str] = {}
+    known: dict[tuple[str, str], str] = {}  # the values, by metric and cluster
     with os_errors_as("cannot-write-metrics", path=path), ExitStack() as lock:
         # An archiver and its full backups write the same file.
         directory = os.open(os.path.dirname(os.path.abspath(path)), os.O_RDONLY | os.O_DIRECTORY)
@@ -54,15 +54,24 @@ def write_metrics(
         name = cluster.replace("\\", r"\\").replace('"', r"\"")
         known |= {(metric, name): f"{value:.10g}" for metric, value in values.items()}
         if not has_copy:  # The metrics of a removed target would raise an alert forever.
-            known = {key: value for key, value in known.items() if key[1] != name or not key[0].startswith("copy_")}
-        lines = []
-        for metric, text in HELP.items():
-            full = full_name(metric)
-            rows = [
-                f'{full}{{cluster="{row_cluster}"}} {value}'
-                for (row_metric, row_cluster), value in known.items()
-                if row_metric == metric
-            ]
-            if rows:
-                lines += [f"# HELP {full} {text}", f"# TYPE {full} gauge", *rows]
-        replace_file(path, "".join(f"{line}\n" for line in lines).encode(), PUBLIC_FILE)
+            known = {
+                (metric, owner): value
+                for (metric, owner), value in known.items()
+                if not (owner == name and metric.startswith("copy_"))
+            }
+        replace_file(path, _format_metrics(known).encode(), PUBLIC_FILE)
+
+
+def _format_metrics(values: Mapping[tuple[str, str], str]) -> str:
+    """Write values, by metric and cluster, in Prometheus' text format."""
+    lines = []
+    for metric, text in HELP.items():
+        name = full_name(metric)
+        rows = [
+            f'{name}{{cluster="{cluster}"}} {value}'
+            for (row_metric, cluster), value in values.items()
+            if row_metric == metric
+        ]
+        if rows:
+            lines += [f"# HELP {name} {text}", f"# TYPE {name} gauge", *rows]
+    return "".join(f"{line}\n" for line in lines)

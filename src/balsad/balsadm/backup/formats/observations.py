@@ -26,7 +26,8 @@ class AuthState:
     def matches(self, other: AuthState) -> bool:
         # The database of a cluster that never had a user may lack the revision.
         is_same = self.revision == other.revision or (self.is_initial and other.is_initial)
-        return is_same and {self.is_enabled, other.is_enabled} != {True, False}
+        does_switch_differ = {self.is_enabled, other.is_enabled} == {True, False}  # None matches either
+        return is_same and not does_switch_differ
 
     @property
     def is_initial(self) -> bool:

@@ -93,7 +93,7 @@ def reached_at(moments: Iterable[Moment], time_ms: int) -> Reached | None:
     A clock that was set back makes times repeat: the newer changes count.
     """
     reached: Reached | None = None
-    is_settled = False
+    is_settled = False  # whether a moment is known to be later, so that those after it add no doubt
     for moment in moments:
         if moment.time_ms <= time_ms:
             reached, is_settled = Reached(moment.revision, moment.time_ms), False

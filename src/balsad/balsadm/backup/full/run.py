@@ -212,11 +212,7 @@ class BackupRun:
             placement = Placement.read(self._archive, self._cluster, self._options.identities)
             resumed = self._resume()
             if resumed is None:
-                runner = f"{socket.gethostname()}:{spool.directory}"
-                once_per_s, abandoned = self._options.once_per_s, self._options.abandoned
-                claim_result = claim(
-                    target, placement.claim_key, runner, self._clock, once_per_s, self._cluster, abandoned
-                )
+                claim_result = self._claim(placement)
                 if isinstance(claim_result, OtherRunner):
                     outcome.made_by = claim_result
                     if claim_result.is_done:
@@ -231,9 +227,8 @@ class BackupRun:
                 with renewing(target, held, self._clock):
                     if resumed is None:
                         draft = self._take_snapshot(held, placement)
-                    manifest = self._make(
-                        draft, restore_test, placement, self._file_check(is_resumed=resumed is not None)
-                    )
+                    check = self._file_check(is_resumed=resumed is not None)
+                    manifest = self._make(draft, restore_test, placement, check)
             except BaseException:
                 if spool.unfinished() is None:  # no later run can resume it: another runner may try at once
                     with suppress(Problem):
@@ -248,6 +243,14 @@ class BackupRun:
         if not self._archive.is_stored(manifest):
             outcome.failures.append(("backup-gone", {"name": manifest.name, "url": target.url}))
         return outcome
+
+    def _claim(self, placement: Placement) -> Claim | OtherRunner:
+        """Claim the present interval, or find the runner that has it."""
+        options, target = self._options, self._archive.target
+        runner = f"{socket.gethostname()}:{self._spool.directory}"
+        return claim(
+            target, placement.claim_key, runner, self._clock, options.once_per_s, self._cluster, options.abandoned
+        )
 
     # ---- snapshot
 
@@ -352,15 +355,7 @@ class BackupRun:
         if options.prove and not self._can_unpack_parts:
             manifest = replace(manifest, proof=verified_how)
         self._check_member(manifest)
-        source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
-        planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
-        try:
-            manifest = placement.commit(manifest, self._spool.snapshot, is_member_faulty=bool(source_fault))
-        except TimelineChanged:
-            self._spool.clear()
-            raise
-        assert planned is not None and manifest.timeline is not None
-        outcome.has_started_timeline = not planned.is_stored and planned.id == manifest.timeline.id
+        manifest = self._assign_timeline(manifest, placement)
         if outcome.verdict is not None:
             record_verdict(
                 self._archive,
@@ -376,6 +371,20 @@ class BackupRun:
         outcome.manifest = manifest
         self._progress.saved(manifest)
         outcome.seconds["all"] = time.monotonic() - begin
+        return manifest
+
+    def _assign_timeline(self, manifest: Manifest, placement: Placement) -> Manifest:
+        """Record any fault of the member in the manifest, and settle the backup's timeline and number."""
+        outcome = self._outcome
+        source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
+        planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
+        try:
+            manifest = placement.commit(manifest, self._spool.snapshot, is_member_faulty=bool(source_fault))
+        except TimelineChanged:
+            self._spool.clear()
+            raise
+        assert planned is not None and manifest.timeline is not None
+        outcome.has_started_timeline = not planned.is_stored and planned.id == manifest.timeline.id
         return manifest
 
     def _add_v2_keys(self, draft: Manifest) -> Manifest:
@@ -436,7 +445,7 @@ class BackupRun:
             return part
 
         begin = time.monotonic()
-        count = -(-draft.file.size // draft.piece)
+        count = -(-draft.file.size // draft.piece)  # rounded up
         parts: list[FileFacts] = []
         with stage("progress.upload", draft.file.size) as advance:
             for part in in_order(send, range(1, count + 1), self._options.threads):
@@ -521,7 +530,10 @@ def _size_and_hash(data: bytes) -> FileFacts:
 
 def _piece_bytes(size: int) -> int:
     """Larger pieces for larger files, so that there are not thousands."""
-    return next((piece for piece in (8 * _MIB, 16 * _MIB) if size <= piece * PARTS_WANTED), 32 * _MIB)
+    for piece_bytes in (8 * _MIB, 16 * _MIB):
+        if size <= piece_bytes * PARTS_WANTED:
+            return piece_bytes
+    return 32 * _MIB
 
 
 def read_revisions(path: str, member: str) -> tuple[int, int, AuthState]:

@@ -48,8 +48,10 @@ async def find_break(
         return timeline_break
     if stored.is_directory_shared:
         return Break(Reason.UNVERIFIED)
+    is_compared_by_watch = resume is not None and newest.revision == resume.revision
     # A manifest without a timeline has no anchor; the segments are the only evidence then.
-    if (resume is not None and newest.revision == resume.revision) or newest.first > newest.revision:
+    has_no_events = newest.first > newest.revision
+    if is_compared_by_watch or has_no_events:
         return None
     with closing(await open_overlap(member, newest.first, newest.revision)) as overlap:
         return overlap.check(newest)

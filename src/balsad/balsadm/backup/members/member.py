@@ -65,6 +65,7 @@ async def choose_endpoint(client: Client, cluster_ids: Sequence[str], avoid: str
         accepted.append(commonest_id)
     for cluster_id in accepted:
         if candidates := [endpoint for endpoint in voters if ids[endpoint] == cluster_id]:
+            # Prefer any endpoint to `avoid`, and then the highest term.
             return min(candidates, key=lambda endpoint: (endpoint == avoid, -statuses[endpoint].raftTerm))
     if voters and not set(accepted) & set(ids.values()):
         raise Problem("followed-another", code=REFUSED, found=ids[voters[0]])

@@ -40,16 +40,20 @@ class MemberHttp:
             before = clock_ms()
             response = self._get(endpoint, "/version")
             after = clock_ms()
+            date = response[0] if response else ""
             try:
                 # The header is truncated to a second, so assume the middle of it.
-                member_ms = int(parsedate_to_datetime(response[0] if response else "").timestamp() * 1000) + 500
+                member_ms = int(parsedate_to_datetime(date).timestamp() * 1000) + 500
             except ValueError:
                 return None
-            return member_ms - (before + after) // 2 if after - before < _TIMEOUT_S * 1000 else None
+            if after - before >= _TIMEOUT_S * 1000:  # too slow to show when the member read its clock
+                return None
+            return member_ms - (before + after) // 2
 
         offsets = sorted(offset for offset in in_order(measure, self._endpoints, 8) if offset is not None)
         if not offsets:
             return None
+        # Of two middle values, take the smaller correction.
         median = min(offsets[(len(offsets) - 1) // 2], offsets[len(offsets) // 2], key=abs)
         return median if abs(median) >= _SKEW_MS_MIN else 0
 

@@ -21,10 +21,11 @@ def save_snapshot(
     cluster: ClusterClient, member: MemberStatus, path: str, receive: Callable[[bytes], object] = len
 ) -> None:
     """Write a member's snapshot, synced. `receive` gets each piece as well. Raises Problem, OSError."""
-    size_bytes, part = 0 if member.status is None else member.status.dbSize, f"{path}.part"
+    size_bytes = 0 if member.status is None else member.status.dbSize
+    part = f"{path}.part"
     require_space(path, size_bytes)
     with stage("backup.progress-download", size_bytes) as advance, open(part, "wb") as file:
-        started = received = 0
+        started = received = 0  # the bytes that the kernel was asked to write out, and all bytes so far
 
         def receive_piece(piece: bytes) -> None:
             nonlocal started, received

@@ -54,7 +54,7 @@ class LiveHash:
 def majority_of(hashes: Sequence[LiveHash], voters: int) -> list[LiveHash]:
     """The equal hashes of more than half of the voting members; empty if there are none."""
     for candidate in hashes:
-        equal = [own for own in hashes if (own.hash, own.compacted) == (candidate.hash, candidate.compacted)]
+        equal = [other for other in hashes if (other.hash, other.compacted) == (candidate.hash, candidate.compacted)]
         if 2 * len(equal) > voters:
             return equal
     return []
@@ -91,17 +91,7 @@ class SourceMember:
         reachable = [member for member in self._seen if member.is_alive and member.name not in self.outvoted]
         self.newest = max((member.revision for member in reachable), default=0)
         if wanted:
-            named = [
-                member for member in self._seen if wanted in (member.name, f"{member.member.ID:x}", member.endpoint)
-            ]
-            if not named:
-                known = ", ".join(member.name for member in self._seen)
-                raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
-            chosen = named[0]
-            if chosen.status is None:
-                raise Problem("member-silent", name=chosen.name, reason=chosen.error)
-            if not chosen.is_alive:
-                raise foreign_member_error(chosen)
+            chosen = self._named_member(wanted)
         elif reachable:
             chosen = min(reachable, key=self._rank)
         else:
@@ -109,14 +99,31 @@ class SourceMember:
         self._loop.run(self._catch_up(chosen))
         return chosen
 
+    def _named_member(self, wanted: str) -> MemberStatus:
+        """Find a member by its name, ID or endpoint. Raises Problem unless it responds as part of this cluster."""
+        named = [member for member in self._seen if wanted in (member.name, f"{member.member.ID:x}", member.endpoint)]
+        if not named:
+            known = ", ".join(member.name for member in self._seen)
+            raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
+        chosen = named[0]
+        if chosen.status is None:
+            raise Problem("member-silent", name=chosen.name, reason=chosen.error)
+        if not chosen.is_alive:
+            raise foreign_member_error(chosen)
+        return chosen
+
     @property
     def _voters(self) -> list[MemberStatus]:
         """Those that respond, and have not been outvoted."""
-        return [own for own in self._seen if own.is_alive and own.role != "learner" and own.name not in self.outvoted]
+        return [
+            member
+            for member in self._seen
+            if member.is_alive and member.role != "learner" and member.name not in self.outvoted
+        ]
 
     @property
     def _voter_count(self) -> int:
-        return sum(not own.member.isLearner for own in self._seen)
+        return sum(not member.member.isLearner for member in self._seen)
 
     def _outvote_by_revision(self) -> None:
         """A member is corrupt if it had a revision that the majority lacks even after a later linearizable read."""
@@ -182,13 +189,13 @@ class SourceMember:
     def read_v2(self, member: str) -> bytes | None:
         """See `read_v2_listing`. This member is asked first. Raises V2UnreadableError, too."""
         seen = self._seen or self._loop.run(probe_cluster(self._client, self._timeout_s))
-        running = [own for own in seen if own.is_alive and own.name not in self.outvoted]
-        running.sort(key=lambda own: own.name != member)
-        return read_v2_listing([own.endpoint for own in running], self._tls, self._login)
+        running = [status for status in seen if status.is_alive and status.name not in self.outvoted]
+        running.sort(key=lambda status: status.name != member)
+        return read_v2_listing([status.endpoint for status in running], self._tls, self._login)
 
     def is_v2_behind(self, index: int) -> bool:
         """Compare the members that `choose` has seen with a stored index of the v2 API."""
-        return is_v2_behind([own.endpoint for own in self._seen if own.is_alive], self._tls, index)
+        return is_v2_behind([member.endpoint for member in self._seen if member.is_alive], self._tls, index)
 
     def save(self, chosen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> str:
         """Write the member's snapshot to `path`; returns the SHA-256 of the whole file. Raises OSError, too.

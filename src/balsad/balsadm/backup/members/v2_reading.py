@@ -32,7 +32,7 @@ def read_v2_listing(endpoints: Sequence[str], tls: SSLContext | None, login: tup
     Raises V2UnreadableError.
     """
     failure = None
-    for endpoint in (endpoint for endpoint in endpoints if not endpoint.startswith(("unix:", "unixs:"))):
+    for endpoint in _tcp_endpoints(endpoints):
         try:
             if (listing := _read(endpoint, tls, login)) is not None:
                 return listing
@@ -50,8 +50,10 @@ def is_v2_behind(endpoints: Sequence[str], tls: SSLContext | None, index: int) -
     """
     from http.client import HTTPException
 
+    if not index:
+        return False
     is_behind = False
-    for endpoint in (endpoint for endpoint in endpoints if index and not endpoint.startswith(("unix:", "unixs:"))):
+    for endpoint in _tcp_endpoints(endpoints):
         with (
             suppress(OSError, HTTPException, ValueError, KeyError, TypeError),
             closing(routes.connect_http(endpoint, tls, _INDEX_TIMEOUT_S)) as connection,
@@ -65,7 +67,12 @@ def is_v2_behind(endpoints: Sequence[str], tls: SSLContext | None, index: int) -
     return is_behind
 
 
+def _tcp_endpoints(endpoints: Sequence[str]) -> list[str]:
+    return [endpoint for endpoint in endpoints if not endpoint.startswith(("unix:", "unixs:"))]
+
+
 def _read(endpoint: str, tls: SSLContext | None, login: tuple[str, str]) -> bytes | None:
+    """Like `read_v2_listing`, for one member. `login` is a user and a password."""
     from http.client import HTTPException
 
     is_served = False

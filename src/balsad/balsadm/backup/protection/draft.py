@@ -171,7 +171,8 @@ def _apply_flags(draft: Draft, cluster: ClusterIdentity, directory: str) -> None
         Interval.parse(policy.get("every") or FULL_BACKUP_INTERVAL, policy.get("time", ""))
     # Existing backups must not expire because of a default.
     has_backups = any(state.catalog.history_of(cluster).backups for state in draft.stored)
-    if keep.keys() <= {"changes", "replaced"} and not has_backups:
+    has_no_backup_rule = keep.keys() <= {"changes", "replaced"}
+    if has_no_backup_rule and not has_backups:
         keep = KEEP | keep
     if keep:
         policy["keep"] = keep
@@ -248,10 +249,11 @@ def _choose_copy(draft: Draft) -> None:
         if given := [name for name in ("copy-option", "copy-keep") if name in flags]:
             raise Problem("protect-no-copy", code=USAGE, flag=f"--{given[0]}")
         return
-    first, second = (f"{normalize_url(own)}/" for own in (policy["target"], url))
+    first, second = f"{normalize_url(policy['target'])}/", f"{normalize_url(url)}/"
     copy = without_store(previous) | choose_store(flags, "copy", url, previous, draft.earlier)
     is_one_store = policy.get("endpoint") == copy.get("endpoint")
-    if first == second or (is_one_store and (first.startswith(second) or second.startswith(first))):
+    is_nested = first.startswith(second) or second.startswith(first)
+    if first == second or (is_one_store and is_nested):
         raise Problem("protect-same-target", code=USAGE, url=copy["target"], other=policy["target"])
     if rules := flags.get("copy-keep"):
         copy["keep"] = dict(map(_parse_keep_rule, rules))
@@ -271,6 +273,7 @@ def _parse_keep_rule(text: str) -> tuple[str, int | str]:
 
 
 def _choose_encryption(draft: Draft, default_path: str) -> None:
+    """Keep the recipients of the stored backups unless the policy has its own, and then apply the key flags."""
     policy, flags = draft.policy, draft.flags
     for store, state in zip(draft.stores, draft.stored, strict=True):
         if state.recipients and not policy.get(RECIPIENTS) and not flags.get("unencrypted"):

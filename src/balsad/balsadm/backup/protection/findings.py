@@ -47,9 +47,9 @@ def policy_findings(
 
     `generation` is the policy in the target, and `table` has this host's settings.
     """
-    here = socket.gethostname()
-    hosts = {guard.host: guard.settings for guard in guards if not guard.is_lost(now) and guard.host != here}
-    for host, settings in {here: table, **hosts}.items():
+    this_host = socket.gethostname()
+    hosts = {guard.host: guard.settings for guard in guards if not guard.is_lost(now) and guard.host != this_host}
+    for host, settings in {this_host: table, **hosts}.items():
         if generation.updates_for(settings):
             has_guard = any(guard.host == host for guard in guards)
             facts = {"host": host, **generation.outdated_facts(settings, url)}
@@ -60,7 +60,10 @@ def policy_findings(
         yield Finding(id="policy-damaged", remedy=PROTECT, facts={"url": redact(url)})
     current = [guard for guard in guards if guard.is_running(now) and not generation.updates_for(guard.settings)]
     if any(guard.settings.get(RECIPIENTS) != current[0].settings.get(RECIPIENTS) for guard in current):
-        keys = "; ".join(f"{own.host}: {', '.join(own.settings.get(RECIPIENTS) or ['-'])}" for own in current)
+        keys = "; ".join(
+            f"{member_guard.host}: {', '.join(member_guard.settings.get(RECIPIENTS) or ['-'])}"
+            for member_guard in current
+        )
         yield Finding(id="guard-keys-differ", severity="error", remedy=PROTECT, facts={"keys": keys})
 
 

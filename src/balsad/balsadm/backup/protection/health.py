@@ -172,13 +172,7 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         time.sleep(max(_RECHECK_S, max_lag_s))
         history, health = read()
     if (lost := _overtaken_timeline(settings.session, archive, history, health)) is not None:
-        facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
-        if lost.v2_backup is not None and health.revision == lost.reached:
-            facts["variant"] = "v2"
-        finding = Finding(
-            id="data-lost", about=health.cluster, severity="error", remedy=balsadm("recover"), facts=facts
-        )
-        health = replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))
+        health = _with_overtaken_loss(health, lost)
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
     health = replace(health, expiring=frozenset(backup.name for backup in expiring))
@@ -186,12 +180,23 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
     return _with_guards(settings, archive, health)
 
 
+def _with_overtaken_loss(health: BackupHealth, lost: StoredTimeline) -> BackupHealth:
+    """Add `data-lost` for a timeline whose last writes the cluster lacks, although it has reached their revisions."""
+    facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
+    if lost.v2_backup is not None and health.revision == lost.reached:
+        facts["variant"] = "v2"
+    finding = Finding(id="data-lost", about=health.cluster, severity="error", remedy=balsadm("recover"), facts=facts)
+    return replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))
+
+
 def best_health(settings: BackupSettings, revision: int) -> BackupHealth:
     """The health of the target that `restore latest` uses. Raises Problem if all targets fail."""
-    each, healths, problems = settings.each_target(), [], []
-    for own in each:
+    per_target = settings.each_target()
+    healths, problems = [], []
+    for target_settings in per_target:
         try:
-            healths.append(backup_health(own, revision, own.recent_archive(patient=len(each) == 1)))
+            archive = target_settings.recent_archive(patient=len(per_target) == 1)
+            healths.append(backup_health(target_settings, revision, archive))
         except Problem as problem:
             problems.append(problem)
     if not healths:
@@ -235,6 +240,7 @@ def _overtaken_timeline(
 
 
 def _end_ms(stored: StoredTimeline) -> int:
+    """The time of a timeline's last restorable revision, or else of its start."""
     point = furthest(stored)
     return (point and point.time_ms) or stored.timeline.started_ms
 
@@ -274,11 +280,9 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
     generation = load_generation(target, session.connection.name, archive.items)
     added = [*policy_findings(generation, own_table(settings), guards, target.url, now)]
     # What concerns a guard as a whole is reported once, for the first target.
-    added += [
-        own
-        for own in guard_findings(guards, session.connection.user_name, now)
-        if not settings.is_copy or own.id == "guard-failing"
-    ]
+    for finding in guard_findings(guards, session.connection.user_name, now):
+        if not settings.is_copy or finding.id == "guard-failing":
+            added.append(finding)
     if not settings.is_copy and (path := stale_sheet(session)):
         # This host's guard rewrites it with its next check, and sends an alert if it cannot.
         is_pending = any(guard.host == socket.gethostname() and guard.is_running(now) for guard in guards)
@@ -287,10 +291,12 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
         )
     # A running archiver knows why it is behind. Without one, `protect` starts one.
     remedy = balsadm("guard status") if any(guard.is_running(now) for guard in guards) else PROTECT
-    own = [replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings]
+    existing = [
+        replace(earlier, remedy=remedy) if earlier.id == "changes-behind" else earlier for earlier in health.findings
+    ]
     if generation.updates_for(own_table(settings)):  # It is this host's key that is wrong, not that of the backups.
-        own = [old for old in own if old.facts.get("cause") != "other-key"]
-    return replace(health, guards=tuple(guards), findings=(*own, *added))
+        existing = [earlier for earlier in existing if earlier.facts.get("cause") != "other-key"]
+    return replace(health, guards=tuple(guards), findings=(*existing, *added))
 
 
 def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHealth:
@@ -406,7 +412,9 @@ def assess(
         is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
     )
     if health.is_cluster_behind:
-        health = replace(health, lost_ms=_end_ms(history.timelines[-2:][0] if is_reset else current))
+        has_previous = len(history.timelines) > 1
+        lost = history.timelines[-2] if is_reset and has_previous else current
+        health = replace(health, lost_ms=_end_ms(lost))
     health = replace(health, is_lagging=health.is_continuous and _is_lagging(current, health, now, max_lag_s))
     return replace(health, findings=tuple(_findings(history, health, now)))
 
@@ -423,9 +431,10 @@ def _stored_end(current: StoredTimeline) -> tuple[int, int]:
 def _unexpected_timeline(
     history: ClusterHistory, summaries: Sequence[TimelineSummary], now: float
 ) -> TimelineSummary | None:
+    """The newest timeline that has recently begun because the history changed, and not by balsadm's own restore."""
     # A restore by balsadm is no news, and has dealt with the breaks before it.
-    since_restore = takewhile(lambda own: not own.timeline.is_restored, reversed(history.timelines))
-    unexpected = {own.label for own in since_restore if own.timeline.has_diverged}
+    since_restore = takewhile(lambda stored: not stored.timeline.is_restored, reversed(history.timelines))
+    unexpected = {stored.label for stored in since_restore if stored.timeline.has_diverged}
     diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
     return diverged[-1] if diverged else None
 
@@ -445,6 +454,7 @@ def _is_for_other_key(backup: Backup, keys: frozenset[str]) -> bool:
 
 
 def _continuous_range(stored: StoredTimeline, summary: TimelineSummary) -> Span | None:
+    """The newest restorable period of a timeline that begins within its segments; None without segments."""
     end = stored.segments_end if stored.usable_segments else -1
     return next((span for span in reversed(summary.times) if span.first <= end), None)
 
@@ -500,7 +510,9 @@ def _is_continued_elsewhere(history: ClusterHistory, revision: int) -> bool:
 def _revision_before_loss(history: ClusterHistory, revision: int, now: float) -> int:
     """The last revision of the data that the cluster lacks. An emptied cluster is backed up too, which hides it."""
     current = history.timelines[-1]
-    emptied = takewhile(lambda timeline: timeline.is_emptied, (own.timeline for own in reversed(history.timelines)))
+    emptied = takewhile(
+        lambda timeline: timeline.is_emptied, (stored.timeline for stored in reversed(history.timelines))
+    )
     has_lost_again = revision < _settled_revision(current, now)
     revisions = [current.reached]
     for timeline in emptied:
@@ -537,9 +549,10 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
             last=current.reached,
         )
     if refusal is not None and not _awaits_backup(current, refusal, now):
-        severity, remedy = (
-            ("warning", "recover") if isinstance(refusal, EmptiedClusterError) else ("error", "backup run")
-        )
+        if isinstance(refusal, EmptiedClusterError):
+            severity, remedy = "warning", "recover"
+        else:
+            severity, remedy = "error", "backup run"
         yield finding("latest-not-restorable", severity, balsadm(remedy), cause=refusal.id, last=current.reached)
     for name in health.failed_verifications[:1]:
         failed = finding("backup-verification-failed", "error", balsadm("backup run"), name=name)

@@ -39,17 +39,24 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
         if not policy["recipients"]:
             raise Problem("protect-ssh-identity", code=USAGE, path=path)
     elif policy.get("recipients") and "identity" not in flags:
-        # Look for a secret key on this host that fits the recipients.
-        candidates = [policy.pop("identity", "")] if is_adopted else []
-        for path in filter(None, (*candidates, default_path)):
-            with suppress(KeyFileUnusable):
-                if "identity" not in policy and can_decrypt(policy["recipients"], path):
-                    policy["identity"] = path
+        _find_identity(policy, default_path, is_adopted=is_adopted)
     recipients, path = policy.get("recipients", []), policy.get("identity", "")
     make_packer(recipients)
     if path and not can_decrypt(recipients, path):
         raise Problem("protect-other-key", code=USAGE, path=path, recipients=", ".join(recipients))
     return None
+
+
+def _find_identity(policy: Table, default_path: str, *, is_adopted: bool) -> None:
+    """Set `identity` to a secret key on this host that fits the recipients, if there is one.
+
+    A configured key is kept without a test, unless the recipients were adopted.
+    """
+    candidates = [policy.pop("identity", "")] if is_adopted else []
+    for path in filter(None, (*candidates, default_path)):
+        with suppress(KeyFileUnusable):
+            if "identity" not in policy and can_decrypt(policy["recipients"], path):
+                policy["identity"] = path
 
 
 def _create_key(policy: Table, path: str) -> FileChange:
@@ -65,7 +72,11 @@ def _create_key(policy: Table, path: str) -> FileChange:
 
 
 def backups_of_other_keys(backups: Sequence[Backup], recipients: Sequence[str]) -> list[Backup]:
-    return [own for own in backups if own.manifest.recipients and set(recipients).isdisjoint(own.manifest.recipients)]
+    return [
+        backup
+        for backup in backups
+        if backup.manifest.recipients and set(recipients).isdisjoint(backup.manifest.recipients)
+    ]
 
 
 def last_expiry(backups: Sequence[Backup], keep: Keep, every_s: float) -> datetime | None:

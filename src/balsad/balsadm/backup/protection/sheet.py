@@ -50,7 +50,9 @@ def refresh_sheet(session: ClusterSession) -> str:
         return ""
     texts = Texts("zh")
     with suppress(OSError, ValueError):
-        texts = texts if texts("sheet.title", name=cluster.name) in Path(path).read_text() else Texts("en")
+        is_chinese = texts("sheet.title", name=cluster.name) in Path(path).read_text()
+        if not is_chinese:
+            texts = Texts("en")
     recovery_sheet(texts, cluster, session.recorded).apply()
     return path
 
@@ -146,7 +148,11 @@ def second_guard_command(cluster: KnownCluster, location: str, user: str = "") -
     """
     store = cluster.backup
     public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
-    exported = (f"{own.name}={public[own.name]}" for own in addresses if own.variables and own.name in public)
+    exported = (
+        f"{setting.name}={public[setting.name]}"
+        for setting in addresses
+        if setting.variables and setting.name in public
+    )
     options = [word for option in exported for word in ("--target-option", option)]
     if kind_of_store(store) is DIRECTORY:  # that host may have its own, with no key to adopt
         options += (f"--recipient={recipient}" for recipient in store.get("recipients", ()))
@@ -183,7 +189,8 @@ def _restore_commands(cluster: KnownCluster, store: Mapping[str, Any], endpoints
     yield from _exports(store)
     flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
     for name in ("cacert", "cert", "key", "user"):
-        flags += [f"--{name}", cluster.text(name)] if cluster.text(name) else []
+        if cluster.text(name):
+            flags += [f"--{name}", cluster.text(name)]
     if cluster.settings.get("insecure-skip-tls-verify"):
         flags.append("--insecure-skip-tls-verify")
     if statefulset := cluster.settings.get("kubernetes", {}).get("statefulset"):

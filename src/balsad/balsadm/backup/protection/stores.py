@@ -72,9 +72,9 @@ def _settings_of(store: Store, kind: TargetKind) -> Table:
 
 def _has_new_keys(kind: TargetKind, store: Store, first_target: Store) -> bool:
     """Keys in the shell replace those that were saved from there, but never a second target's own."""
-    is_saved = any(store.get(own.name, "").endswith(SECRET_SUFFIX) for own in kind.named(Value.SECRET_FILE))
+    is_saved = any(store.get(setting.name, "").endswith(SECRET_SUFFIX) for setting in kind.named(Value.SECRET_FILE))
     is_shared = all(store.get(login[0]) == first_target.get(login[0]) for login in kind.logins)
-    return is_saved and is_shared and all(own.from_environment(os.environ) for own in kind.credentials)
+    return is_saved and is_shared and all(setting.from_environment(os.environ) for setting in kind.credentials)
 
 
 def save_credentials(store: Table, prefix: str) -> list[FileChange]:

@@ -52,7 +52,8 @@ def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeli
         if is_unambiguous and is_restorable and _may_be_replaced(stored, revision):
             fields = {"revision": revision, "timeline": stored.label, "first": timeline.start_revision}
             raise Refusal("revision-before-timeline", at_revision(stored, revision), **fields)
-        if is_unambiguous and (is_restorable or 0 < timeline.start_revision <= revision <= stored.reached):
+        is_within_timeline = 0 < timeline.start_revision <= revision <= stored.reached
+        if is_unambiguous and (is_restorable or is_within_timeline):
             return stored
         if is_restorable:
             current = history.timelines[-1].label
@@ -62,7 +63,8 @@ def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeli
             )
         # Before a break without a revision bump, the same numbers may stand for other data.
         start = timeline.start_revision or min((base.revision for base in stored.bases), default=0)
-        if (timeline.has_diverged or timeline.reason == Reason.LEGACY) and start - revision < _REVISION_BUMP:
+        may_follow_break = timeline.has_diverged or timeline.reason == Reason.LEGACY
+        if may_follow_break and start - revision < _REVISION_BUMP:
             is_unambiguous = False
     return history.timelines[-1]
 

@@ -179,7 +179,8 @@ def _check_nothing_lost(history: ClusterHistory, point: RestorePoint, time_ms: i
     starts = [segment.first for segment in stored.segments]
     has_expired = min(starts, default=end + 1) > revision + 1 and any(base.revision > revision for base in stored.bases)
     if end > revision and not has_expired:
-        raise loss_refusal(stored, point, min((first - 1 for first in starts if first > revision + 1), default=end))
+        gap_end = min((first - 1 for first in starts if first > revision + 1), default=end)
+        raise loss_refusal(stored, point, gap_end)
     # Backup names begin with their time in UTC.
     name_at_time = name_of_time(time_ms)
     unusable = [(backup.name, backup.manifest.revision) for backup in stored.backups if not backup.is_usable]
@@ -198,6 +199,7 @@ def _revision_at(stored: StoredTimeline, time_ms: int, read_moments: ReadMoments
     if timeline.start_revision:
         known.append(Reached(timeline.start_revision, timeline.started_ms))
     by_segments = _refine(stored, max(known, key=_by_revision, default=None), time_ms, read_moments)
+    # The segments settle the question if they have the exact time of the next change. Otherwise a backup may know more.
     if by_segments is not None and not by_segments.unsure and _has_next_revision(stored, by_segments.revision):
         if not _unproved_backups_ms(stored, by_segments):
             return by_segments
@@ -239,12 +241,13 @@ class ClockStep:
 
 def ambiguous_times(timelines: Sequence[StoredTimeline]) -> Iterator[ClockStep]:
     """The places where the stored times run backwards by more than two clocks may differ."""
-    points: list[tuple[StoredTimeline, int, int]] = []
+    points: list[tuple[StoredTimeline, int, int]] = []  # each is a timeline, a revision and its time
     for stored in timelines:
         times = [(segment.last, segment.time_ms) for segment in stored.segments]
         times = times or [(base.revision, base.time_ms) for base in stored.bases]
         # Archivers overlap after a takeover; the first one to see a revision has its time.
-        points += [(stored, revision, at) for revision, at in sorted(dict(sorted(times, reverse=True)).items())]
+        earliest_by_revision = dict(sorted(times, reverse=True))
+        points += [(stored, revision, time_ms) for revision, time_ms in sorted(earliest_by_revision.items())]
     for (stored, revision, before_ms), (_, _, after_ms) in pairwise(points):
         step_ms = before_ms - after_ms
         if step_ms > CLOCK_TOLERANCE_MS:
@@ -252,6 +255,7 @@ def ambiguous_times(timelines: Sequence[StoredTimeline]) -> Iterator[ClockStep]:
 
 
 def _check_clocks(timelines: Sequence[StoredTimeline], time_ms: int) -> None:
+    """Raises Refusal if a clock that was set back has made this time ambiguous."""
     for step in ambiguous_times(timelines):
         if step.first_ms <= time_ms <= step.last_ms:
             stored, revision = step.stored, step.revision

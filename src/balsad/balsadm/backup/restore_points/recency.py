@@ -43,7 +43,8 @@ def is_abandoned(stored: StoredTimeline, other: ClusterHistory) -> bool:
     if not other.timelines:
         return False
     ended_ms, reached = stored.last_time_ms, stored.reached
-    for theirs in other.timelines[: other.timelines.index(latest_timeline(other)) + 1]:
+    up_to_latest = other.timelines[: other.timelines.index(latest_timeline(other)) + 1]
+    for theirs in up_to_latest:
         timeline = theirs.timeline
         if timeline.has_diverged and timeline.started_ms > ended_ms:
             if timeline.start_revision < reached:
@@ -86,7 +87,7 @@ def counterpart(stored: StoredTimeline, history: ClusterHistory, other: ClusterH
             continue
         if _outlasts_break(theirs, stored, history) or _outlasts_break(stored, theirs, other):
             continue
-        earlier, later = sorted((stored, theirs), key=lambda own: own.timeline.started_ms)
+        earlier, later = sorted((stored, theirs), key=lambda candidate: candidate.timeline.started_ms)
         if later.timeline.started_ms <= earlier.last_time_ms:
             return theirs
         # `backup run` starts the timelines of the two targets one after the other.
@@ -103,4 +104,6 @@ def counterpart(stored: StoredTimeline, history: ClusterHistory, other: ClusterH
 def _outlasts_break(theirs: StoredTimeline, stored: StoredTimeline, history: ClusterHistory) -> bool:
     """Whether `theirs` has data from beyond a break that `history` records after `stored`."""
     later = history.timelines[history.timelines.index(stored) + 1 :]
-    return any(own.timeline.has_diverged and own.timeline.started_ms <= theirs.last_time_ms for own in later)
+    return any(
+        successor.timeline.has_diverged and successor.timeline.started_ms <= theirs.last_time_ms for successor in later
+    )

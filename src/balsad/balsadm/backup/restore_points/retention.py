@@ -118,13 +118,16 @@ def _needed_by_branch(branch: Sequence[StoredTimeline], keep: Keep, now: datetim
 
 
 def _without_expired_branches(history: ClusterHistory, keep: Keep, now: datetime) -> ClusterHistory:
-    """A branch expires only after a later one has a verified backup."""
-    first, limit_ms = 0, (now - keep.replaced).timestamp() * 1000
-    for branch in history.branches()[1:] if keep.replaced else ():
-        is_verified = any(own.state == "proven" and own.is_usable for stored in branch for own in stored.backups)
+    """Drop the branches that have ended over `keep.replaced` ago, provided that a later one has a verified backup."""
+    first_kept = 0
+    limit_ms = (now - keep.replaced).timestamp() * 1000
+    later_branches = history.branches()[1:] if keep.replaced else []
+    for branch in later_branches:
+        backups = (backup for stored in branch for backup in stored.backups)
+        is_verified = any(backup.state == "proven" and backup.is_usable for backup in backups)
         if is_verified and branch[0].timeline.started_ms < limit_ms:
-            first = history.timelines.index(branch[0])
-    return replace(history, timelines=history.timelines[first:])
+            first_kept = history.timelines.index(branch[0])
+    return replace(history, timelines=history.timelines[first_kept:])
 
 
 def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:
@@ -135,17 +138,19 @@ def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:
     oldest_first = stored.bases[::-1]
     bases = [base for base in oldest_first if base.time_ms <= start_ms][-1:]
     bases += [base for base in oldest_first if base.time_ms > start_ms]
+    # The keys: each backup whose chain reaches further than those before it.
     covered, seen_revisions = 0, {seen.revision for seen in stored.observations}
     for chain in longest_chains(bases, stored.usable_segments):
         if chain.revision > covered and (not covered or chain.segments or chain.revision in seen_revisions):
             covered = chain.revision
             yield chain.base.name
-    # The window moves on, and can give up its oldest segments only at a backup.
+    # One backup a day: the window moves on, and can give up its oldest segments only at a backup.
     next_ms = 0
     for base in bases:
         if next_ms <= base.time_ms <= max(times):
             next_ms = base.time_ms + _DAY_MS
             yield base.name
+    # The users: a backup with each state of authentication that the window has had.
     for period in users_periods(stored):
         if period.bases and period.span.last_ms >= start_ms and period.span.first_ms <= max(times):
             yield period.bases[0].name

@@ -51,6 +51,7 @@ def users_periods(stored: StoredTimeline) -> list[UsersPeriod]:
             period.auth = auth
     if not periods:
         return [UsersPeriod(AuthState(0), Span(0, NO_LIMIT, 0, NO_LIMIT), stored.bases)]
+    # The first period reaches back to the beginning if no user was changed before it, or if that cannot be known.
     if periods[0].auth.is_initial or any(base.auth is None for base in stored.bases):
         periods[0].span = replace(periods[0].span, first=0, first_ms=0)
     periods[-1].span = replace(periods[-1].span, last=NO_LIMIT, last_ms=NO_LIMIT)
@@ -78,7 +79,8 @@ def with_users_of_revision(point: RestorePoint) -> RestorePoint:
 def with_users_of_time(point: RestorePoint, time_ms: int) -> RestorePoint:
     """The point, with the users that the cluster had at a time. Raises UnknownUsersError."""
     started = [period for period in users_periods(point.stored) if period.span.first_ms <= time_ms]
-    return _with_users(point, [period for period in started[-1:] if time_ms <= period.span.last_ms + TIME_TOLERANCE_MS])
+    containing = [period for period in started[-1:] if time_ms <= period.span.last_ms + TIME_TOLERANCE_MS]
+    return _with_users(point, containing)
 
 
 def check_users_unchanged(source: RestorePoint, restored: StoredTimeline) -> None:
@@ -95,9 +97,8 @@ def _with_users(point: RestorePoint, periods: Sequence[UsersPeriod]) -> RestoreP
     base = point.chain.base
     for period in reversed(periods):
         if period.bases:
-            return replace(
-                point, chain=replace(point.chain, users_from=None if base in period.bases else period.bases[0])
-            )
+            users_from = None if base in period.bases else period.bases[0]
+            return replace(point, chain=replace(point.chain, users_from=users_from))
     time = format_local_time(base.time_ms / 1000)
     if not periods:
         raise UnknownUsersError("users-uncertain", point, other=base.name, time=time)

@@ -46,7 +46,7 @@ def installed_jobs(cluster: KnownCluster) -> Iterator[InstalledJob]:
             variables = dict(word.split("=", 1) for word in _words("Environment", text))
             config = variables.get("BALSAD_CONFIG", "" if os.environ.get("BALSAD_CONFIG") else cluster.path)
             program, *arguments = (word.replace("$$", "$") for word in _words("ExecStart", text))
-            values = dict(pairwise(arguments))
+            values = dict(pairwise(arguments))  # maps each flag to the word after it
             if config and os.path.abspath(config) == os.path.abspath(cluster.path):
                 every = values.get("--once-per") or values.get("--every", "")
                 target, identity = values.get("--target", ""), values.get("--identity", "")
@@ -56,7 +56,7 @@ def installed_jobs(cluster: KnownCluster) -> Iterator[InstalledJob]:
 
 
 def _words(setting: str, text: str) -> list[str]:
-    """Raises ValueError."""
+    """The words of all lines of a unit file that have this setting. Raises ValueError."""
     lines = re.findall(f"^{setting}=(.*)$", text, re.MULTILINE)
     return [word.replace("%%", "%") for line in lines for word in shlex.split(line)]
 
@@ -66,7 +66,8 @@ def job_findings(cluster: KnownCluster) -> Iterator[Finding]:
     for installed in installed_jobs(cluster):
         job, unit, flags = installed.job, installed.unit, []
         for name, value in (("every", job.every), ("target", job.target), ("identity", job.identity)):
-            flags += [f"--{name}", value] if value and job.kind is not JobKind.GUARD else []
+            if value and job.kind is not JobKind.GUARD:
+                flags += [f"--{name}", value]
         if missing := _missing_program(installed.program):
             facts = {"state": "program", "path": missing}
             remedy: Advice = installed.installer.with_arguments(*flags)

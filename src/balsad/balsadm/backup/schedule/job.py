@@ -58,6 +58,7 @@ class Interval:
     @property
     def calendar(self) -> str:
         """The value of systemd's OnCalendar."""
+        # cron's `5-59/15` is `5/15` there, and `*/15` is `0/15`.
         return "*-*-* " + re.sub(r"-\d+/", "/", f"{self.hour}:{self.minute}:00").replace("*/", "0/")
 
     @property
@@ -117,7 +118,9 @@ class Job:
         second = policy.get("copy", {})
         if not self.target:
             return [policy, second] if second else [policy]
-        return [second if is_same_target(self.target, second.get("target", "")) else {**policy, "target": self.target}]
+        if is_same_target(self.target, second.get("target", "")):
+            return [second]
+        return [{**policy, "target": self.target}]
 
     @property
     def requirements(self) -> Requirements:

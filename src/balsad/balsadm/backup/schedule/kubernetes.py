@@ -84,15 +84,15 @@ class Manifests:
         self._references: list[dict[str, Any]] = []
         """Files from the StatefulSet's own Secrets and ConfigMaps."""
         self._config_map: dict[str, str] = {}
-        self._arguments = replace(
-            job, identity=job.identity and self._add("identity", read_text(job.identity))
-        ).arguments
+        identity_in_pod = self._add("identity", read_text(job.identity)) if job.identity else ""
+        self._arguments = replace(job, identity=identity_in_pod).arguments
         self._variables = self._plain_variables()
         settings = self._settings()
         has_secret_settings = without_secrets(settings) != settings
         self.has_credentials = bool(self._files or job.requirements.secrets or has_secret_settings)
         is_public = is_separate and not has_secret_settings
-        (self._config_map if is_public else self._files)[_CLUSTER_FILE] = toml_of(job.cluster.name, settings)
+        destination = self._config_map if is_public else self._files
+        destination[_CLUSTER_FILE] = toml_of(job.cluster.name, settings)
 
     def workload(self) -> str:
         """The YAML for `kubectl apply`."""
@@ -130,7 +130,9 @@ class Manifests:
         if self._statefulset:
             left_out, actions = [*left_out, *(f"actions.{name}" for name in actions)], []
         affected = {
-            "schedule.lacks-programs": [name for name, own in guard.get("notify", {}).items() if own.get("command")],
+            "schedule.lacks-programs": [
+                name for name, channel in guard.get("notify", {}).items() if channel.get("command")
+            ],
             "schedule.lacks-ssh": [name for name in actions if name in _ACTIONS_WITH_SSH],
             "schedule.left-out": left_out,
         }
@@ -180,6 +182,7 @@ class Manifests:
         return {name: value for name, value in settings.items() if self._directories or name not in _NODE_SETTINGS}
 
     def _settings(self) -> dict[str, Any]:
+        """The cluster file's settings as the pod gets them. The files that they name are added to the Secret."""
         cluster = self._job.cluster
         settings = self._with_files(cluster.settings, ("password-file",))
         if policy := cluster.backup:
@@ -247,23 +250,9 @@ class Manifests:
             sources.append({"configMap": {"name": self._name}})
         volumes: list[dict[str, Any]] = [{"name": "config", "projected": {"sources": sources, "defaultMode": 0o440}}]
         mounts: list[dict[str, Any]] = [{"name": "config", "mountPath": self._mount}]
-        variables: list[dict[str, Any]] = [{"name": name, "value": value} for name, value in self._variables.items()]
-        for name in self._secret_variables:
-            variables.append({"name": name, "valueFrom": {"secretKeyRef": {"name": self._secret, "key": name}}})
+
         capabilities = {"drop": ["ALL"]}
-        container: dict[str, Any] = {
-            "name": str(self._job.kind),
-            "image": f"balsad:{__version__}",
-            "command": ["balsadm", *self._arguments],
-            **({"env": variables} if variables else {}),
-            "resources": _RESOURCES,
-            "securityContext": {
-                "allowPrivilegeEscalation": False,
-                "readOnlyRootFilesystem": True,
-                "capabilities": capabilities,
-            },
-            "volumeMounts": mounts,
-        }
+
         security: dict[str, Any] = {"seccompProfile": {"type": "RuntimeDefault"}}
         pod: dict[str, Any] = {
             "automountServiceAccountToken": False,
@@ -283,7 +272,25 @@ class Manifests:
             for name, path in (("state", _STATE_DIR), ("tmp", "/tmp")):
                 volumes.append({"name": name, "emptyDir": {}})
                 mounts.append({"name": name, "mountPath": path})
-        return {**pod, "containers": [container], "volumes": volumes}
+        return {**pod, "containers": [self._container(mounts, capabilities)], "volumes": volumes}
+
+    def _container(self, mounts: list[dict[str, Any]], capabilities: dict[str, list[str]]) -> dict[str, Any]:
+        variables: list[dict[str, Any]] = [{"name": name, "value": value} for name, value in self._variables.items()]
+        for name in self._secret_variables:
+            variables.append({"name": name, "valueFrom": {"secretKeyRef": {"name": self._secret, "key": name}}})
+        return {
+            "name": str(self._job.kind),
+            "image": f"balsad:{__version__}",
+            "command": ["balsadm", *self._arguments],
+            **({"env": variables} if variables else {}),
+            "resources": _RESOURCES,
+            "securityContext": {
+                "allowPrivilegeEscalation": False,
+                "readOnlyRootFilesystem": True,
+                "capabilities": capabilities,
+            },
+            "volumeMounts": mounts,
+        }
 
 
 def make_manifests(job: Job, statefulset: StatefulSet | None, secret: str) -> Manifests:

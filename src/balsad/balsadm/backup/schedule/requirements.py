@@ -45,13 +45,13 @@ def find_requirements(
     needs_home = needs_agent = False
     for store in stores:
         kind = kind_of_store(store)
-        value_variables += [
-            name for own in kind.named(Value.ADDRESS) if not store.get(own.name) for name in own.variables
-        ]
-        path_variables += [
-            own.variables[0] for own in kind.credentials_from_environment(store) if own.value is Value.FILE
-        ]
-        login_files = [own.variable for own in kind.login_files if store.get(own.setting)]
+        for setting in kind.named(Value.ADDRESS):
+            if not store.get(setting.name):
+                value_variables += setting.variables
+        for setting in kind.credentials_from_environment(store):
+            if setting.value is Value.FILE:
+                path_variables.append(setting.variables[0])
+        login_files = [file.variable for file in kind.login_files if store.get(file.setting)]
         path_variables += login_files
         needs_home |= bool(kind.ssh_key or login_files)
         needs_agent |= bool(kind.ssh_key) and not store.get(kind.ssh_key)
@@ -91,5 +91,7 @@ def find_requirements(
 def credential_variables(store: Mapping[str, Any]) -> tuple[str, ...]:
     """The variables from which `open_target` would take secrets."""
     kind = kind_of_store(store)
-    names = [own.variables[0] for own in kind.credentials_from_environment(store) if own.value is not Value.FILE]
+    names = [
+        setting.variables[0] for setting in kind.credentials_from_environment(store) if setting.value is not Value.FILE
+    ]
     return (*names, kind.token_variable) if names and kind.token_variable else tuple(names)

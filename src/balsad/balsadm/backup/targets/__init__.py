@@ -106,7 +106,7 @@ def put_exclusive(target: Target, name: str, data: bytes) -> bool:
     """
     if not target.put_new(name, data):
         return False
-    if target.is_exclusive and not target.put_new(name, data):
+    if target.is_exclusive and not target.put_new(name, data):  # the second write tests the condition
         return True
     target.is_exclusive = False
     time.sleep(SETTLE_S)
@@ -170,8 +170,7 @@ def is_same_target(url: str, other: str) -> bool:
 
 
 def _local_path(text: str) -> str:
-    """Expand `~`, and reject what was intended as a remote target but would become a directory below the current
-    one."""
+    """Expand `~`. Raises Problem for a mistyped remote target, which would become a directory below the current one."""
     path = os.path.expanduser(text)
     first = path.partition("/")[0]
     is_mistyped_url = first.lower() in _SCHEMES and path.startswith(f"{first}//")

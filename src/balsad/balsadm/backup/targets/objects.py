@@ -111,8 +111,8 @@ def _virtual_host(options: Mapping[str, Any], bucket: str) -> dict[str, Any]:
     changed: dict[str, Any] = {"virtual_hosted_style_request": True}
     if endpoint := options.get("endpoint"):
         scheme, _, host = endpoint.partition("://")
-        own = endpoint if host.startswith(f"{bucket}.") else f"{scheme}://{bucket}.{host}"
-        changed |= {name: own for name in ("endpoint", "aws_endpoint_url_s3") if name in options}
+        with_bucket = endpoint if host.startswith(f"{bucket}.") else f"{scheme}://{bucket}.{host}"
+        changed |= {name: with_bucket for name in ("endpoint", "aws_endpoint_url_s3") if name in options}
     return changed
 
 
@@ -262,6 +262,7 @@ class ObjectTarget:
         return self._retries.put_new(name, data, partial(self._create, name, data), self.get)
 
     def _create(self, name: str, data: bytes) -> bool:
+        """Write an object unless it exists. The write is repeated after a conflict, and after adapting to the store."""
         for attempt in range(_CONFLICTS_MAX):
             if not self.is_exclusive and self._exists(name):
                 return False
@@ -324,7 +325,8 @@ class ObjectTarget:
     def pages(self, prefix: str, after: str) -> Iterator[Items]:
         """See `list_pages`. obstore lists whole directories, so a part of one is found by its position."""
         directory, _, rest = prefix.rpartition("/")
-        offset = max(after, prefix[:-1] if rest else "").rstrip("/")
+        just_before_prefix = prefix[:-1] if rest else ""
+        offset = max(after, just_before_prefix).rstrip("/")
 
         def begin(package: Any, store: Any) -> Iterator[Any]:
             listing = iter(package.list(store, directory or None, offset=offset or None, chunk_size=PAGE_ITEMS))
@@ -343,7 +345,7 @@ class ObjectTarget:
                 if names != sorted(names):
                     continue  # A store that lists in another order is read to the end.
                 after = max([after, *names[-1:]])
-                if after[: len(prefix)] > prefix:
+                if after[: len(prefix)] > prefix:  # the listing has passed all names with the prefix
                     return
         except (Problem, self._errors.BaseError, FileNotFoundError) as error:
             cause = error.__cause__ if isinstance(error, Problem) else error

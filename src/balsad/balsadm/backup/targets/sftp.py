@@ -82,8 +82,7 @@ class SftpTarget(MountedTarget):
 
     @cached_property
     def _ssh(self) -> Any:
-        """Import the package; its newest release triggers deprecation warnings in newer versions of its
-        dependencies."""
+        """The package asyncssh. Importing it triggers deprecation warnings in its dependencies, which are hidden."""
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             asyncssh = extra_package("asyncssh", "sftp", self.url)

@@ -56,7 +56,10 @@ def needs_verification(stored: StoredTimeline, backup: Backup) -> bool:
     before = base_before(stored, backup)
     if before is None or backup.state != "proven" or any(file.startswith(CHAIN_VERDICT) for file in backup.files):
         return False
-    if any(own.name == before.name and own.manifest.recipients != backup.manifest.recipients for own in stored.backups):
+    if any(
+        other.name == before.name and other.manifest.recipients != backup.manifest.recipients
+        for other in stored.backups
+    ):
         return False  # The previous secret key may be gone.
     revision = backup.manifest.revision
     return before.revision < revision and extend(before, stored.usable_segments).revision >= revision
@@ -75,10 +78,10 @@ def verify_chain(
     store = ChangeStore(archive.target, stored.timeline.directory, identities)
     revision = backup.manifest.revision
     verdict = ChainVerdict(before.name, before.revision + 1, revision)
-    verdict.failures += [
-        failure for failure in missing_segments(archive, stored) if before.revision < failure[1]["first"] <= revision
-    ]
-    for attempts_left in (2, 1, 0):
+    for finding_id, fields in missing_segments(archive, stored):
+        if before.revision < fields["first"] <= revision:
+            verdict.failures.append((finding_id, fields))
+    for attempts_left in (2, 1, 0):  # a segment may be merged between the listing and the read
         chain = extend(replace(before, limit=NO_LIMIT), store.segments(), revision)
         try:
             if chain.revision == revision:

@@ -75,6 +75,7 @@ def _replacements(stored: StoredTimeline, expired: Collection[str]) -> tuple[dic
 def _check_replacements(
     archive: Archive, stored: StoredTimeline, expired: Collection[str], identities: Sequence[Any], trusted: set[str]
 ) -> dict[str, Problem]:
+    """Read the files that replace a timeline's expired backups. Returns the problems, by the name of the backup."""
     needed, successors = _replacements(stored, expired)
     problems = _check_backups(archive, [backup for backup in stored.backups if backup.name in needed], trusted)
     later = [backup for backup in stored.backups if backup.name in successors and backup.name not in needed]

@@ -291,10 +291,12 @@ async def _contents(client: Client, total: int) -> dict[str, int]:
 
 def parent_prefix(key: bytes) -> bytes:
     """The parent prefix: `/a/b/` for `/a/b/c`, `a/` for `a/b`, and empty for a key without a slash."""
-    start = 1 if key.startswith(b"/") else 0
-    first = key.find(b"/", start)
-    second = key.find(b"/", first + 1) if start and first > 0 else -1
-    return key[: max(first, second) + 1] if first > 0 else b""
+    is_absolute = key.startswith(b"/")
+    first_slash = key.find(b"/", 1 if is_absolute else 0)
+    if first_slash < 0:
+        return b""
+    second_slash = key.find(b"/", first_slash + 1) if is_absolute else -1
+    return key[: max(first_slash, second_slash) + 1]
 
 
 if __name__ == "__main__":

@@ -61,7 +61,9 @@ def run_restore_test(
     with closing(RestoreTest()) as restore_test:
         verdict = restore_test.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)
     failures: Failures = []
-    if manifest.keys not in (None, verdict.keys) or (recorded is not None and verdict.equals(recorded) is False):
+    has_other_count = manifest.keys not in (None, verdict.keys)
+    has_other_hash = recorded is not None and verdict.equals(recorded) is False
+    if has_other_count or has_other_hash:
         failures.append(("backup-changed", {"name": backup.name}))
     # A restore test cannot show that the member was not corrupt, so it does not overrule that finding.
     failures += [failure for failure in _recorded_failures(archive, backup) if failure[0] in SOURCE_FAULTS]
