@@ -203,8 +203,9 @@ class ClusterClient(BlockingClient):
         return list(filter(None, self.run(run_concurrently(self.client, map(read, dict.fromkeys(endpoints))))))
 
     def has_quorum(self) -> bool:
-        """Whether a request that needs a quorum succeeds within the timeout. Raises RequestError if it requires a
-        user.
+        """Whether a request that needs a quorum succeeds within the timeout.
+
+        Raises RequestError if the cluster requires a user.
         """
         until = self.loop.time() + self.timeout_s
         while not self.run(serves(self.client, self.timeout_s)):
@@ -307,9 +308,9 @@ class ClusterClient(BlockingClient):
     def clear_alarm(self, alarm: str, *of: int) -> None:
         """Clear the alarms of this name: of all members, or of those with these ids."""
         (kind,) = (number for number, name in ALARMS.items() if name == alarm)
-        for id, raised in self.alarms():
-            if raised == alarm and (not of or id in of):
-                self.run(self.client.maintenance.disarm(id, kind, timeout=self.timeout_s, retry=True))
+        for member_id, raised in self.alarms():
+            if raised == alarm and (not of or member_id in of):
+                self.run(self.client.maintenance.disarm(member_id, kind, timeout=self.timeout_s, retry=True))
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""
@@ -319,16 +320,17 @@ class ClusterClient(BlockingClient):
         self, member_id: int, name: str = "", require_alive: Callable[[], None] = lambda: None
     ) -> MemberStatus:
         """A member, once it has applied what the leader had when it was asked. `require_alive`: see `await_member`."""
-        goal = self.leader()
-        assert goal.status is not None
-        index = goal.status.raftAppliedIndex
+        leader = self.leader()
+        assert leader.status is not None
+        leader_index = leader.status.raftAppliedIndex
 
         def check(members: list[MemberStatus]) -> MemberStatus | None:
             for member in members:
                 if member_id == member.member.ID and member.status is not None and member.status.leader:
-                    return member if member.status.raftAppliedIndex >= index else None
+                    return member if member.status.raftAppliedIndex >= leader_index else None
                 if member_id == member.member.ID and member.member.isLearner:
-                    # A snapshot carries no tokens, and a learner cannot issue one. It accepts those issued later.
+                    # A learner that has got a snapshot knows no earlier token, and cannot issue one itself.
+                    # It accepts a token that a voter issues now.
                     self.run(log_in(self.client))
             return None
 

@@ -172,7 +172,9 @@ def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile
     connection = with_flags(_base(flags, environ, known), flags)
     cluster = connection.cluster or known.by_endpoints(list(connection.endpoints))
     connection = replace(connection, cluster=cluster, statefulset=_statefulset(cluster, connection.endpoints))
-    return replace(connection, has_endpoints=True) if cluster is not None or connection.discovery_srv else connection
+    if cluster is not None or connection.discovery_srv:
+        return replace(connection, has_endpoints=True)
+    return connection
 
 
 def _statefulset(cluster: KnownCluster | None, endpoints: Sequence[str] = ()) -> StatefulSet | None:
@@ -224,9 +226,8 @@ def _connection_fields(names: Sequence[str], get: Callable[[str], str]) -> dict[
 def connection_of_cluster(cluster: KnownCluster) -> Connection:
     if not cluster.endpoints:
         raise Problem("cluster-without-endpoints", code=USAGE, name=cluster.name, path=cluster.path)
-    fields = _connection_fields(_STRING_SETTINGS, cluster.text) | {
-        "password": _read_password(cluster.text("password-file"))
-    }
+    fields = _connection_fields(_STRING_SETTINGS, cluster.text)
+    fields["password"] = _read_password(cluster.text("password-file"))
     is_insecure = bool(cluster.settings.get("insecure-skip-tls-verify", False))
     endpoints = tuple(cluster.endpoints)
     if statefulset := _statefulset(cluster):
@@ -294,10 +295,13 @@ def login_of(connection: Connection, console: Console) -> tuple[str, str]:
     if not connection.user or connection.password:
         return connection.user, connection.password
     user, colon, password = connection.user.partition(":")
-    return user, password if colon else _password_in_secret(connection) or _ask_password(console, user)
+    if colon:  # NAME:PASSWORD
+        return user, password
+    return user, _password_in_secret(connection) or _ask_password(console, user)
 
 
 def _password_in_secret(connection: Connection) -> str:
+    """Read the password from the StatefulSet's Secret; empty without one, or if it belongs to another user."""
     statefulset, cluster = connection.statefulset, connection.cluster
     if statefulset is None or connection.user != ("root" if cluster is None else cluster.text("user")):
         return ""

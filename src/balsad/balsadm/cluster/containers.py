@@ -38,6 +38,7 @@ def may_be_in_containers(endpoints: Sequence[str]) -> bool:
     for url in endpoints:
         with suppress(ValueError):
             hosts.add(urlsplit(url if "//" in url else f"//{url}").hostname or "localhost")
+    # Loopback addresses lead to no container's own network, and only IPv4 addresses are compared.
     hosts = {host for host in hosts if host != "localhost" and not host.startswith("127.") and ":" not in host}
     if any("." not in host and not _resolves(host) for host in hosts):
         return True

@@ -138,9 +138,10 @@ def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | No
     """
     reported = [membership for membership in found if membership.members]
     counts = Counter(membership.cluster_id for membership in reported)
-    latest = [
-        max((item for item in reported if item.cluster_id == own_id), key=lambda item: item.index) for own_id in counts
-    ]
+    latest = []  # for each cluster, its list with the highest index
+    for reported_id in counts:
+        of_cluster = [membership for membership in reported if membership.cluster_id == reported_id]
+        latest.append(max(of_cluster, key=lambda membership: membership.index))
 
     def rank(item: Membership) -> tuple[int, ...]:
         responds = bool(item.responder_id)
@@ -176,10 +177,10 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
         return False  # one that was just added has no name yet
     last = recorded[-1] if recorded else None
     if last is not None and last.cluster_id:
-        if last.cluster_id != found.cluster_id:
-            if not is_new:
-                return False
-        elif found.members == last.members or found.index < last.index:
+        is_same_cluster = last.cluster_id == found.cluster_id
+        if not is_same_cluster and not is_new:
+            return False
+        if is_same_cluster and (found.members == last.members or found.index < last.index):
             return False
     return replace_notes(path, cluster, (*recorded, found))
 
@@ -202,19 +203,19 @@ def write_progress(path: str, cluster: str, progress: Progress) -> bool:
 
 def forget(path: str, cluster: str) -> None:
     """Drop the record of a cluster. Does nothing where this user may not write."""
-    whole = _read(path)
-    if whole and any(cluster in section for section in whole.values()):
-        for section in whole.values():
+    sections = _read(path)
+    if sections and any(cluster in section for section in sections.values()):
+        for section in sections.values():
             section.pop(cluster, None)
-        _write(path, whole)
+        _write(path, sections)
 
 
 def _store(path: str, section: str, cluster: str, value: object) -> bool:
-    whole = _read(path)
-    if whole is None:
+    sections = _read(path)
+    if sections is None:
         return False
-    whole[section][cluster] = value
-    return _write(path, whole)
+    sections[section][cluster] = value
+    return _write(path, sections)
 
 
 def _write(path: str, whole: Mapping[str, Any]) -> bool:
@@ -239,16 +240,16 @@ def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tup
 def _read(path: str) -> dict[str, Any] | None:
     """The sections, each by cluster; None for a file that another user wrote, or a later release."""
     try:
-        whole = parse_json(read_small_file(path))
+        document = parse_json(read_small_file(path))
     except FileNotFoundError:
         return {_CLUSTERS: {}, _PROGRESS: {}}
     except (OSError, ValueError):
         return None
-    is_ours = isinstance(whole, dict) and whole.get("format") == _FORMAT
-    if not is_ours or not isinstance(whole.get(_CLUSTERS), dict):
+    is_ours = isinstance(document, dict) and document.get("format") == _FORMAT
+    if not is_ours or not isinstance(document.get(_CLUSTERS), dict):
         return None
-    progress = whole.get(_PROGRESS)
-    return {_CLUSTERS: whole[_CLUSTERS], _PROGRESS: progress if isinstance(progress, dict) else {}}
+    progress = document.get(_PROGRESS)
+    return {_CLUSTERS: document[_CLUSTERS], _PROGRESS: progress if isinstance(progress, dict) else {}}
 
 
 def is_peer_url(text: str) -> bool:

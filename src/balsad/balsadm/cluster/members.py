@@ -190,8 +190,9 @@ async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
     listed = await _list_members(client, timeout_s)
     members = await probe_members(client, listed.members, listed.header.cluster_id, timeout_s)
     healthy = [member for member in members if member.is_healthy and not member.member.isLearner]
-    if healthy and all(listed.header.member_id != member.member.ID for member in healthy):
-        # The list came from a member that may have missed a membership change.
+    is_lister_healthy = any(listed.header.member_id == member.member.ID for member in healthy)
+    if healthy and not is_lister_healthy:
+        # The list came from a member that may have missed a membership change. Ask a healthy one as well.
         serving = healthy[0]
         current = await call_endpoint(client, serving.endpoint, lambda single: _list_members(single, timeout_s))
         if len(current.members) == 1 and _is_emptied_founder(serving.status, _status_of_lister(listed, members)):
@@ -202,9 +203,9 @@ async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
             if _membership(current) != _membership(listed):
                 members = await probe_members(client, current.members, current.header.cluster_id, timeout_s)
             listed = current
-    source = _status_of_lister(listed, members)
+    lister_status = _status_of_lister(listed, members)
     for member in members:
-        member.listed_at = 0 if source is None else source.raftAppliedIndex
+        member.listed_at = 0 if lister_status is None else lister_status.raftAppliedIndex
     return members
 
 
@@ -322,9 +323,9 @@ async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus]
     endpoints = [endpoint for endpoint in client.endpoints if endpoint not in advertised]
     if len(missing) == len(members):  # each probe may have reached another member than its own
         endpoints += _balancer_urls(members)
-    for probed in await run_concurrently(
-        client, (probe_endpoint(client, Member(), url, 0, timeout_s) for url in endpoints)
-    ):
+    # An empty member and the cluster ID 0 accept any server.
+    probes = (probe_endpoint(client, Member(), url, 0, timeout_s) for url in endpoints)
+    for probed in await run_concurrently(client, probes):
         if probed.status is None:
             continue
         member = missing.pop((probed.status.header.cluster_id, probed.status.header.member_id), None)
@@ -374,9 +375,10 @@ async def without_foreign_endpoints(
     it selects those of `other_urls` that belong to the cluster `others_id`.
     """
 
-    rejecting: list[str] = []
+    rejecting: list[str] = []  # the addresses that have refused our password
 
     async def id_at(endpoint: str) -> str:
+        """The ID of the cluster at an endpoint, `_NO_RESPONSE` or `_NEEDS_LOGIN`."""
         try:
             async with single_endpoint(client, endpoint) as single:
                 await reach(single, _IDENTIFY_TIMEOUT_S)
@@ -396,17 +398,21 @@ async def without_foreign_endpoints(
         return client
     ids = await run_concurrently(client, map(id_at, endpoints))
     not_foreign = (_NO_RESPONSE, _NEEDS_LOGIN, cluster_id)
-    own = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in not_foreign]
+    usable_urls = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in not_foreign]
     if cluster_id not in ids and _NEEDS_LOGIN not in ids:
         others = zip(other_urls, await run_concurrently(client, map(id_at, other_urls)), strict=True)
         if responding := [url for url, id in others if id == cluster_id]:
-            own, ids = responding, [cluster_id]
+            usable_urls, ids = responding, [cluster_id]
         elif rejecting and not any(ids) and set(rejecting).isdisjoint(endpoints):
-            own, ids = rejecting, [cluster_id]  # The login there fails, which says more than the silent endpoints.
-    is_cluster_found = cluster_id in ids or (may_be_silent and 2 * len(own) > len(endpoints))
-    if own == list(endpoints) or not is_cluster_found:
+            usable_urls, ids = (
+                rejecting,
+                [cluster_id],
+            )  # The login there fails, which says more than the silent endpoints.
+    is_foreign_minority = 2 * len(usable_urls) > len(endpoints)
+    is_cluster_found = cluster_id in ids or (may_be_silent and is_foreign_minority)
+    if usable_urls == list(endpoints) or not is_cluster_found:
         return client
-    kept = client.only(*own)
+    kept = client.only(*usable_urls)
     await client.close()
     return kept
 
@@ -440,12 +446,12 @@ async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> 
 
 async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mapping[str, int]) -> list[str]:
     """The endpoints for which `_is_emptied_founder` holds. `ids` are their cluster IDs, `sizes` member counts."""
-    pairs = [
-        (alone, other)
-        for alone in ids
-        for other in ids
-        if ids[alone] == ids[other] and 1 == sizes[alone] < sizes[other]
-    ]
+
+    def may_be_emptied(alone: str, other: str) -> bool:
+        """Whether the first lists only itself, and the second has the same cluster ID and more members."""
+        return ids[alone] == ids[other] and sizes[alone] == 1 and sizes[other] > 1
+
+    pairs = [(alone, other) for alone in ids for other in ids if may_be_emptied(alone, other)]
     emptied = []
     for pair in pairs:
         with suppress(RequestError):

@@ -60,5 +60,8 @@ class Metrics:
                 bound = float(labels.get("le", "inf"))
                 sums[bound] = sums.get(bound, 0.0) + count
         bounds = sorted(sums)
-        counts = [sums[bound] - (sums[bounds[at - 1]] if at else 0.0) for at, bound in enumerate(bounds)]
+        counts, below = [], 0.0
+        for bound in bounds:  # in the text, each bucket includes all lower ones
+            counts.append(sums[bound] - below)
+            below = sums[bound]
         return bounds[:-1], counts

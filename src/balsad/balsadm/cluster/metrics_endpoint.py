@@ -17,13 +17,16 @@ from balsad.balsadm.cluster.metrics import Metrics
 _METRICS_BYTES_MAX: Final = 16 << 20
 
 ClockBounds = tuple[float, float]
-"""Of a server's clock minus this machine's monotonic clock."""
+"""The lower and upper bound, in seconds, of a server's clock minus this machine's monotonic clock."""
 
 
 def fetch_metrics(
     endpoint: str, tls: SSLContext | None, on_connect: Callable[[Any], None] | None = None
 ) -> tuple[Metrics, ClockBounds | None]:
-    """`on_connect` gets the socket's own address. Raises OSError, HTTPException; ValueError for an HTTP error."""
+    """Return the metrics, and the server's clock according to its `Date` header, if it sends one.
+
+    `on_connect` gets the socket's own address. Raises OSError, HTTPException; ValueError for an HTTP error.
+    """
     with closing(routes.connect_http(endpoint, tls, PROBE_TIMEOUT_S)) as connection:
         if on_connect is not None and (address := connection.sock.getsockname()):  # a tunnel has none
             on_connect(address)

@@ -19,6 +19,7 @@ COUNTED_KEYS_MAX: Final = 20_000
 """A range with more keys is read in parts."""
 _PART_LEVELS: Final = 6
 _NO_END: Final = b"\0"
+"""As the end of a range, etcd reads it as "all keys from the start on"."""
 
 
 def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page_bytes: int = PAGE_BYTES) -> int:
@@ -33,8 +34,10 @@ def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page
 def common_start(keys: Sequence[bytes]) -> bytes:
     """The longest prefix that all of these keys have."""
     first, last = min(keys), max(keys)
-    size = next((at for at, (a, b) in enumerate(zip(first, last, strict=False)) if a != b), min(len(first), len(last)))
-    return first[:size]
+    for index, (first_byte, last_byte) in enumerate(zip(first, last, strict=False)):
+        if first_byte != last_byte:
+            return first[:index]
+    return first[: min(len(first), len(last))]
 
 
 def is_too_large(error: Exception) -> bool:
@@ -140,7 +143,8 @@ class PrefixScan:
         """Add the ends of the longest prefixes of `shared`, with which all keys of the last page begin."""
         for length in range(max(1, len(shared) - _PART_LEVELS + 1), len(shared) + 1):
             end, outer = prefix_end(shared[:length]), self._ends[-1]
-            if end != _NO_END and self._start < end and (outer == _NO_END or end < outer):
+            is_inside_outer = outer == _NO_END or end < outer
+            if end != _NO_END and self._start < end and is_inside_outer:
                 self._ends.append(end)
 
 

@@ -59,7 +59,8 @@ async def probe_member(client: Client, member: Member, cluster_id: int, timeout_
         if probed.is_broken:
             probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
         is_itself = probed.status is not None and not probed.probe.is_foreign
-        if is_itself or routes.leads_to_caller(urls[0]) or not routes.leads_to_caller(endpoint):
+        has_only_loopback = routes.leads_to_caller(urls[0])  # loopback URLs come last
+        if is_itself or has_only_loopback or not routes.leads_to_caller(endpoint):
             result = probed
         if result.status is not None:
             break
@@ -67,7 +68,7 @@ async def probe_member(client: Client, member: Member, cluster_id: int, timeout_
 
 
 async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_id: int, timeout_s: float) -> Probed:
-    """`cluster_id` is the ID that the member should report; 0 accepts any."""
+    """Probe a member at one endpoint. `cluster_id` is the ID that the member should report; 0 accepts any."""
     probe = Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.CONNECTED)
     single = client.only(endpoint)
     try:
@@ -85,12 +86,7 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
         try:
             status = await single.maintenance.status(timeout=timeout_s)
         except RequestError as error:
-            # Renewing a token at a member that is cut off fails with these errors, over an intact connection.
-            is_rejected = error.text in (LEARNER_REFUSAL, _NO_LEADER)
-            is_broken = not is_rejected and (error.code == Code.UNAVAILABLE or error.__cause__ is not None)
-            contact = Contact.FAILED if is_broken else Contact.CONNECTED
-            probe = replace(probe, contact=contact, is_denied=not is_passing(error))
-            return Probed(probe, endpoint, error=why_unreachable(error.__cause__ or error), is_broken=is_broken)
+            return _without_status(probe, endpoint, error)
         header = status.header
         occupant = identify(ServerId(header.cluster_id, header.member_id), ServerId(cluster_id, member.ID))
         if occupant is Occupant.OTHER_MEMBER:
@@ -102,6 +98,16 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
         return Probed(_with_status(probe, status, occupant), endpoint, status)
     finally:
         await single.close()
+
+
+def _without_status(probe: Probe, endpoint: str, error: RequestError) -> Probed:
+    """The result for a member that has accepted the connection, but failed the request for its status."""
+    # Renewing a token at a member that is cut off fails with these errors, over an intact connection.
+    is_rejected = error.text in (LEARNER_REFUSAL, _NO_LEADER)
+    is_broken = not is_rejected and (error.code == Code.UNAVAILABLE or error.__cause__ is not None)
+    contact = Contact.FAILED if is_broken else Contact.CONNECTED
+    probe = replace(probe, contact=contact, is_denied=not is_passing(error))
+    return Probed(probe, endpoint, error=why_unreachable(error.__cause__ or error), is_broken=is_broken)
 
 
 async def _rejects_own_token(client: Client, timeout_s: float) -> bool:
@@ -170,7 +176,10 @@ async def reach(client: Client, timeout_s: float, *, wait_s: float = 0.0) -> Non
 
 
 async def _replace_foreign_token(client: Client, timeout_s: float) -> None:
-    """etcd holds a request until it has applied the log index in its token. Another history may never reach that."""
+    """Log in again if a test read with the present token hangs.
+
+    etcd holds a request until it has applied the log index in its token. A member with another history may never do so.
+    """
     channel, request = client.channel, RangeRequest(key=PROBE_KEY.encode(), count_only=True, serializable=True)
     deadline = channel.deadline(min(timeout_s, _TOKEN_S))
     try:
@@ -205,7 +214,9 @@ async def _contact(loop: Loop, cause: BaseException | None, endpoint: str, membe
     if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
         return Contact.REFUSED
     is_accepted = isinstance(cause, NoResponseError)
-    if not is_accepted and (cause is not None or not (await _test_port(loop, endpoint, b"")).is_accepted):
+    if cause is None:  # a timeout does not show whether the TCP connection was accepted
+        is_accepted = (await _test_port(loop, endpoint, b"")).is_accepted
+    if not is_accepted:
         return Contact.FAILED
     # The kernel accepts connections for a frozen process, too. The peer port is served from the start.
     for url in member.peerURLs:

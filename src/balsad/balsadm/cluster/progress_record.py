@@ -33,7 +33,7 @@ class Setback:
     """A serving cluster is behind a state in which it was seen."""
 
     unit: str
-    """`revision`; or `index`, that of the log, by the member record of a release that has recorded no revision."""
+    """What `present` and `earlier` count: `revision`, or the log's `index` if an older balsadm recorded no revision."""
     present: int
     earlier: int
     seen_at: str
@@ -48,21 +48,25 @@ class ProgressRecord:
         self._memberships = read_notes(self._path, self._name)
 
     def compare(self, probed: Sequence[MemberStatus]) -> Setback | None:
-        """Unless the cluster has gone back, record how far it has come. A member that is cut off proves neither."""
-        serving, found = _serving(probed), membership_of(probed, "")
-        if not serving or self._wanted_id not in ("", found.cluster_id):
+        """Unless the cluster has gone back, record how far it has come. Only healthy voters count."""
+        serving, membership = _serving(probed), membership_of(probed, "")
+        if not serving or self._wanted_id not in ("", membership.cluster_id):
             return None
         earlier = self._progress
         if earlier is not None and self._wanted_id not in ("", earlier.cluster_id):
             earlier = None  # the operator has put another ID in the cluster file
         highest = max(member.revision for member in serving)
         if earlier is None:
-            if setback := self._by_index(found, highest):
+            if setback := self._by_index(membership, highest):
                 return setback
         elif highest < earlier.revision:
             return Setback(unit="revision", present=highest, earlier=earlier.revision, seen_at=earlier.at)
-        progress = _progress_of(serving, found)
-        if earlier is None or earlier.cluster_id != found.cluster_id or progress.revision > earlier.revision * _GROWTH:
+        progress = _progress_of(serving, membership)
+        if (
+            earlier is None
+            or earlier.cluster_id != membership.cluster_id
+            or progress.revision > earlier.revision * _GROWTH
+        ):
             write_progress(self._path, self._name, progress)
         return None
 
@@ -78,13 +82,15 @@ class ProgressRecord:
 
     def accept(self, probed: Sequence[MemberStatus]) -> None:
         """Make the cluster's present state the reference. Raises Problem."""
-        serving, found = _serving(probed), membership_of(probed, "recover")
+        serving, membership = _serving(probed), membership_of(probed, "recover")
         if not serving:
             raise Problem("no-answer", endpoints=", ".join(member.endpoint for member in probed))
         # The member lists of the log that has ended would outrank all later ones.
-        kept = [old for old in self._memberships if old.cluster_id != found.cluster_id or old.index <= found.index]
-        is_written = len(kept) == len(self._memberships) or replace_notes(self._path, self._name, [*kept, found])
-        if not is_written or not write_progress(self._path, self._name, _progress_of(serving, found)):
+        kept = [
+            old for old in self._memberships if old.cluster_id != membership.cluster_id or old.index <= membership.index
+        ]
+        is_written = len(kept) == len(self._memberships) or replace_notes(self._path, self._name, [*kept, membership])
+        if not is_written or not write_progress(self._path, self._name, _progress_of(serving, membership)):
             raise Problem("record-unwritable", path=self._path)
 
 
@@ -93,5 +99,5 @@ def _serving(probed: Sequence[MemberStatus]) -> list[MemberStatus]:
 
 
 def _progress_of(serving: Sequence[MemberStatus], found: Membership) -> Progress:
-    """A member with divergent data may be ahead, so it is the lowest revision."""
+    """Return the progress to record: the lowest revision, because a member with divergent data may be ahead."""
     return Progress(cluster_id=found.cluster_id, revision=min(member.revision for member in serving), at=found.at)

@@ -124,7 +124,7 @@ class ClusterSession:
         return client
 
     def _explain_failed_login(self, anonymous: Client, problem: Problem) -> Problem:
-        """A login needs a quorum and a slow password check. A timeout does not show which of the two was missing."""
+        """Find out, with anonymous reads, whether a login has failed for lack of a quorum or was merely slow."""
         from balsad.balsadm.cluster.members import read_at_each
         from balsad.balsadm.cluster.verdict import Read
 
@@ -132,15 +132,14 @@ class ClusterSession:
         name, user = self.connection.label, self.connection.user_name
         if Read.SERVED in reads and isinstance(problem, NoResponse):
             return Problem("login-slow", seconds=f"{self.connection.dial_timeout_s:g}", name=name, user=user)
-        return (
-            Problem("no-login", name=name, user=user)
-            if Read.NO_LEADER in reads and Read.SERVED not in reads
-            else problem
-        )
+        if Read.NO_LEADER in reads and Read.SERVED not in reads:
+            return Problem("no-login", name=name, user=user)
+        return problem
 
     def ask_for_login(self) -> bool:
         """On a terminal, ask for the user that etcd requires. Returns whether the next request will log in."""
-        if self.connection.user or not (os.isatty(0) and os.isatty(2)) or self._flags.text("write-out") == "json":
+        is_terminal = os.isatty(0) and os.isatty(2)
+        if self.connection.user or not is_terminal or self._flags.text("write-out") == "json":
             return False
         self.console.flush()
         os.write(2, b"User [root]: ")
@@ -174,7 +173,7 @@ class ClusterSession:
             raise self.problem_of(error) from error
 
     def disconnect(self) -> None:
-        """Until the next request."""
+        """Close the connections. The next request opens them again."""
         if self.has_client:
             self.client.channel.disconnect()
 
@@ -254,17 +253,19 @@ class ClusterSession:
     def _replaces_record(self, found: Membership) -> bool:
         """Whether these are the members of a reinstalled cluster, and not one member that has left the others."""
         peer_urls = {url for member in found.members for url in member.peer_urls}
-        missing = (
-            old for record in self.recorded[-1:] for old in record.members if peer_urls.isdisjoint(old.peer_urls)
-        )
-        left = {address_of(url) for member in missing for url in member.client_urls}
+        last_recorded = [member for record in self.recorded[-1:] for member in record.members]
+        missing = [member for member in last_recorded if peer_urls.isdisjoint(member.peer_urls)]
+        missing_addresses = {address_of(url) for member in missing for url in member.client_urls}
         endpoints = self.connection.cluster.endpoints if self.connection.cluster else ()
-        return bool(self.recorded_id) or left.isdisjoint(address_of(url) for url in endpoints)
+        return bool(self.recorded_id) or missing_addresses.isdisjoint(address_of(url) for url in endpoints)
 
     def check_cluster(self, found: str = "") -> None:
         """Compare the cluster's id with the recorded one: addresses may belong to another by now. Raises Problem."""
         cluster, recorded = self.connection.cluster, self.recorded_id
-        if cluster is not None and recorded and (found := found or self.cluster_id()) != recorded:
+        if cluster is None or not recorded:
+            return
+        found = found or self.cluster_id()
+        if found != recorded:
             raise Problem(
                 "other-cluster", code=REFUSED, path=cluster.path, name=cluster.name, noted=recorded, found=found
             )
@@ -311,8 +312,10 @@ class ClusterSession:
             return []
         named = self._flags.text("cluster")
         with suppress(Problem):  # the command may be suggested because the connection's settings are wrong
-            named = named or ("" if given_flags(self._flags, "kubernetes") else self.connection.name)
-        return [*(["-C", named] if named else address), *login]
+            if not named and not given_flags(self._flags, "kubernetes"):
+                named = self.connection.name
+        cluster_flags = ["-C", named] if named else address
+        return [*cluster_flags, *login]
 
 
 def given_flags(flags: FlagSet, *names: str) -> list[str]:

@@ -25,12 +25,11 @@ def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership
         if member.status is not None and member.status.header.member_id == member.member.ID
     ]
     used_urls = {url for member in responding for url in member.member.peerURLs}
-    return [
-        member
-        for member in statuses
-        if member not in responding
-        if used_urls.intersection(member.member.peerURLs) or _has_left(member, statuses, recorded)
-    ]
+
+    def is_zombie(member: MemberStatus) -> bool:
+        return bool(used_urls.intersection(member.member.peerURLs)) or _has_left(member, statuses, recorded)
+
+    return [member for member in statuses if member not in responding and is_zombie(member)]
 
 
 def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: Sequence[Membership]) -> bool:
@@ -41,11 +40,19 @@ def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: 
     """
     member_id, urls = f"{status.member.ID:x}", set(status.member.peerURLs)
     history = [membership for membership in recorded if membership.cluster_id == f"{status.cluster_id:x}"]
-    if any(0 < status.listed_at < membership.index for membership in history):
+    is_record_ahead = any(0 < status.listed_at < membership.index for membership in history)
+    if is_record_ahead:
         return False
     members = [member for membership in history for member in membership.members]
     was_replaced = any(member.id != member_id and urls.intersection(member.peer_urls) for member in members)
-    if was_replaced and not any(urls.intersection(other.member.peerURLs) for other in statuses if other is not status):
+    has_replacement = any(urls.intersection(other.member.peerURLs) for other in statuses if other is not status)
+    if was_replaced and not has_replacement:
         return False
-    listed = [any(member.id == member_id for member in membership.members) for membership in history]
-    return True in listed and False in listed[listed.index(True) :]
+
+    was_listed = False
+    for membership in history:
+        if any(member.id == member_id for member in membership.members):
+            was_listed = True
+        elif was_listed:
+            return True
+    return False
