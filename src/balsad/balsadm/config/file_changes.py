@@ -53,9 +53,11 @@ class SavedFiles:
             with os_errors_as("cannot-write", path=path):
                 if earlier is None:
                     remove_file(path)
-                elif not os.path.exists(path):
-                    replace_file(path, *earlier)
-                elif Path(path).read_bytes() != earlier[0]:
-                    replace_file(path, earlier[0], mode=None)
-                    os.chmod(path, earlier[1])
+                    continue
+                content, mode = earlier
+                if not os.path.exists(path):
+                    replace_file(path, content, mode)
+                elif Path(path).read_bytes() != content:
+                    replace_file(path, content, mode=None)
+                    os.chmod(path, mode)
                     persist(path)

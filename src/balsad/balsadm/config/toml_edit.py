@@ -213,7 +213,10 @@ class _Document:
         return enclosing
 
     def _with_lines(self, path: KeyPath, value: Any) -> str:
-        """Add a key to a table that is not inline."""
+        """Add a key to a table that is not inline, in the style in which that table is written.
+
+        The key follows the table's dotted keys, or else the last line of its section. Otherwise it gets a new section.
+        """
         table = path[:-1]
         related = [entry for entry in self._entries if entry.is_in(table)]
         if dotted := [entry for entry in related if _is_below(table, entry.scope)]:
