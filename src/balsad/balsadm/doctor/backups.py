@@ -74,16 +74,22 @@ def _with_first_target(sources: SurveyInputs, facts: Facts, revision: int) -> Fa
     backups = tuple(map(_describe_backup, health.backups[:_BACKUPS_MAX]))
     facts = replace(facts, backups=backups, backup_target=health.target)
 
-    of_first_target = []
-    for finding in health.findings:
-        if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
-            continue
-        is_chosen = finding.facts.get("cause") == "timeline-reset" and _has_operator_accepted_loss(health, facts)
-        of_first_target.append(replace(finding, severity="info", remedy="") if is_chosen else finding)
+    of_first_target = _without_handled_losses(health, facts)
     gathered_before = list(facts.backup_findings)
     if any(finding.id == _POLICY_OUTDATED for finding in of_first_target):  # one command updates both targets
         gathered_before = [finding for finding in gathered_before if finding.facts.get("cause") != _POLICY_OUTDATED]
     return replace(facts, backup_findings=(*of_first_target, *gathered_before), backup_health=health)
+
+
+def _without_handled_losses(health: BackupHealth, facts: Facts) -> list[Finding]:
+    """Return a target's findings. A loss that needs no decision is dropped, and its effects become mere notes."""
+    findings = []
+    for finding in health.findings:
+        if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
+            continue
+        is_chosen = finding.facts.get("cause") == "timeline-reset" and _has_operator_accepted_loss(health, facts)
+        findings.append(replace(finding, severity="info", remedy="") if is_chosen else finding)
+    return findings
 
 
 def _describe_backup(backup: Backup) -> BackupFacts:
@@ -105,7 +111,8 @@ def _is_loss_handled(loss: Finding, health: BackupHealth, facts: Facts) -> bool:
     """Whether to drop `data-lost`, the finding that the backups have writes which the cluster lacks."""
     has_survey_read_backups = facts.are_copies_read and not facts.has_skipped_backups
     if has_survey_read_backups:
-        # Its examination of their keys is better than an inference, and reports a real loss as `data-elsewhere`.
+        # The survey has compared the backups' keys, which is more reliable than an inference from revisions.
+        # It reports a real loss as `data-elsewhere`.
         return _is_inferred(loss)
     return _has_operator_accepted_loss(health, facts)
 

@@ -56,7 +56,8 @@ def collect(
                 facts = gather.with_skipped_hashes(facts, texts("doctor.too-large"))
             else:
                 facts = gather.with_hashes(facts, client, session.loop)
-    if len({member.minor_version for member in facts.responding}) > 1:
+    has_mixed_versions = len({member.minor_version for member in facts.responding}) > 1
+    if has_mixed_versions:
         facts = _with_held_member(facts, connection.title)
     is_cluster_known = bool(facts.members) or connection.cluster is not None
     if BACKUPS in wanted and is_cluster_known:
@@ -92,9 +93,12 @@ def _with_machine(facts: Facts, root: str) -> Facts:
         (server for server in servers if client_addresses & {address(url) for url in server.endpoints}), None
     )
 
-    # Find other clusters' servers whose port the local member holds. This cluster's have findings of their own.
+    # Find the servers of other clusters whose port the local member holds.
+    # A member of this cluster that lacks its port is reported by another check.
     peer_urls = {url for member in facts.members for url in member.peer_urls}
-    conflicts = [item for item in port_conflicts(installed) if peer_urls.isdisjoint(item.member.server.peer_urls)]
+    conflicts = [
+        candidate for candidate in port_conflicts(installed) if peer_urls.isdisjoint(candidate.member.server.peer_urls)
+    ]
 
     flags, data_dir = ({}, "") if local_member is None else (local_member.flags, local_member.data_dir)
     if data_dir and not data_dir.startswith(root):

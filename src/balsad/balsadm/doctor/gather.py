@@ -134,7 +134,8 @@ def with_ca_file(facts: Facts, path: str) -> Facts:
     except (OSError, ValueError) as error:
         return with_unread(facts, "certificates", routes.file_name(path), str(error))
     issuers = {certificate.issuer for certificate in facts.certificates}
-    used = [ca for ca in cas if ca.subject.rfc4514_string() in issuers] or cas  # all, if none is seen in use
+    seen_in_use = [ca for ca in cas if ca.subject.rfc4514_string() in issuers]
+    used = seen_in_use or cas
     is_expired = bool(cas) and all(pem.expiry(ca).timestamp() <= facts.now for ca in used)
     ca_file = routes.file_name(path), pem.encode(used)
     return replace(facts, ca_file=ca_file, has_expired_ca=is_expired)

@@ -55,7 +55,7 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Report
 
     # A host with a finding is not also listed as unread.
     blocked = {("hosts", finding.about) for finding in findings}
-    unread = [item for item in dict.fromkeys(unread) if (item.source, item.about) not in blocked]
+    unread = [entry for entry in dict.fromkeys(unread) if (entry.source, entry.about) not in blocked]
     return replace(facts, host_findings=(*findings, *ignored_flags(visits)), unread=tuple(unread))
 
 
@@ -113,13 +113,17 @@ class _HostCheck:
 
 def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
     """Add the expired certificates of stopped members. These present none, so their files are read."""
-    stopped = [item for item in facts.members if item.host.access is HostAccess.EXAMINED and not item.host.is_running]
+    stopped = [
+        candidate
+        for candidate in facts.members
+        if candidate.host.access is HostAccess.EXAMINED and not candidate.host.is_running
+    ]
     with without_prompts():
-        times = on_all(stopped, lambda member: expired_at(visits[member.name].installation))
+        expiry_times = on_all(stopped, lambda member: expired_at(visits[member.name].installation))
     expired = []
-    for member, time in zip(stopped, times, strict=True):
-        if time is not None:
-            expired.append(CertificateFacts(about=member.name, expires_at=time))
+    for member, expiry in zip(stopped, expiry_times, strict=True):
+        if expiry is not None:
+            expired.append(CertificateFacts(about=member.name, expires_at=expiry))
     return replace(facts, certificates=(*facts.certificates, *expired))
 
 
@@ -163,6 +167,7 @@ def _check_repairable(
 def _finding(name: str, problem: Problem, output: Reporter) -> Finding:
     """Convert a repair's refusal to a finding, with the refusal's command as the remedy."""
     text_id = f"problem.{problem.id}"
+    # A command at the end of the text is cut off, because the finding shows it as its remedy.
     facts = problem.facts | {"command": ""} if output.text.ends_with(text_id, "command") else problem.facts
     fields = {"problem": problem.id, "reason": output.text(text_id, **facts).rstrip()}
     remedy = problem.commands.get("command", str(problem.facts.get("command", "")))

@@ -114,11 +114,13 @@ def _parse_certificate(about: str, data: bytes, host: str = "") -> CertificateFa
 
     is_pem = b"-----BEGIN" in data
     certificate = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)
-    names: list[tuple[str, str]] = []
+    names: list[tuple[str, str]] = []  # (kind, name), as in the result of `SSLSocket.getpeercert`
     try:
         for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
-            if isinstance(name, x509.DNSName | x509.IPAddress):
-                names.append(("DNS" if isinstance(name, x509.DNSName) else "IP Address", str(name.value)))
+            if isinstance(name, x509.DNSName):
+                names.append(("DNS", str(name.value)))
+            elif isinstance(name, x509.IPAddress):
+                names.append(("IP Address", str(name.value)))
     except x509.ExtensionNotFound:
         pass
     return CertificateFacts(

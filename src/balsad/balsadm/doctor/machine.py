@@ -14,6 +14,7 @@ from balsad.base.small_files import read_small_file
 
 _CRONTABS: Final = ("etc/crontab", "etc/cron.d/*", "var/spool/cron/*", "var/spool/cron/crontabs/*")
 _STAMP: Final = re.compile(r"(\d{8})[-T]?\d{0,6}Z?$")
+"""A date and an optional time at the end of a directory's name, as in `data.20261218-1512`."""
 
 
 def inspect_machine(root: str, flags: Mapping[str, str], data_dir: str, backup_dir: str) -> MachineFacts:

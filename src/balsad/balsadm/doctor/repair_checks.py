@@ -35,7 +35,7 @@ def refuse_expired_certificates(sources: SurveyInputs, statuses: Sequence[Member
 
 
 def refuse_different_keys(sources: SurveyInputs, cluster: ClusterClient) -> None:
-    """Raises Problem if members of one cluster differ: the one with the longest log may be the corrupt one."""
+    """Raises Problem if the members have different keys. The one with the longest log may be the corrupt one."""
     members = cluster.probe_if_up()
     if not members:
         return

@@ -26,7 +26,7 @@ from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 
 _SAMPLE_S: Final = 1.1
-"""Long enough to notice a client that acts once a second. Anything suspicious extends it."""
+"""Long enough to notice a client that acts once a second. The sampler observes longer if it sees a problem."""
 _RECENT_S: Final = 60.0
 """The guard's samples are used up to this age."""
 _SAME_START_S: Final = 2.0
@@ -68,11 +68,18 @@ def with_recorded_usage(sample: ClusterSample, recorded: ClusterSample) -> Clust
     """Complete a sample with the hosts' resource usage that the guard has recorded."""
     members, gaps = [], list(sample.gaps)
     for member in sample.members:
-        other = next((other for other in recorded.members if _has_usage_of_same_process(member, other)), None)
-        if other is None:
+        recorded_member = next(
+            (
+                recorded_member
+                for recorded_member in recorded.members
+                if _has_usage_of_same_process(member, recorded_member)
+            ),
+            None,
+        )
+        if recorded_member is None:
             members.append(member)
             continue
-        members.append(_with_recorded(member, other))
+        members.append(_with_recorded(member, recorded_member))
         if member.usage is None:  # the recorded usage comes with its own list of what was not read
             gaps = [gap for gap in gaps if (gap.source, gap.about) != (RESOURCES, member.name)]
             gaps += [gap for gap in recorded.gaps if (gap.source, gap.about) == (RESOURCES, member.name)]

@@ -47,7 +47,7 @@ def status_sources(survey: ClusterSurvey, *, has_cluster_file: bool, is_thorough
 def adjust_sources(wanted: frozenset[str], ids: Sequence[str], facts: Facts) -> frozenset[str]:
     """Return the sources to read, given those that the checks declare and what the survey has found."""
     if "cluster-mismatch" in ids and _has_new_cluster_id(facts):
-        return wanted | {BACKUPS}  # they show whether the cluster has started empty, and must not be recorded
+        return wanted | {BACKUPS}  # they show whether the cluster started empty; its ID must then not be recorded
     if _advises_replacement(ids, facts):
         return wanted - {BACKUPS}
     return wanted

@@ -48,21 +48,21 @@ _STALE_BACKUP_SYMPTOMS: Final = ("changes-behind", "backup-old", "no-backup", "b
 
 
 def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
-    """A finding that is made and graded while the backup targets and the installed jobs are read."""
+    """Declare a finding that `doctor.backups` makes, with its severity, while it reads the targets and the jobs."""
     return {finding_id: Check(recovery.from_backup_target(finding_id), (BACKUPS,), in_status=True, **fields)}
 
 
 def _from_hosts(finding_id: str, **fields: Any) -> dict[str, Check]:
-    """A finding that `doctor.hosts` makes."""
-    return {
-        finding_id: Check(
-            lambda facts: [own for own in facts.host_findings if own.id == finding_id], (HOSTS,), **fields
-        )
-    }
+    """Declare a finding that `doctor.hosts` or `doctor.gateway` makes."""
+
+    def select(facts: Facts) -> list[Finding]:
+        return [finding for finding in facts.host_findings if finding.id == finding_id]
+
+    return {finding_id: Check(select, (HOSTS,), **fields)}
 
 
 def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
-    """A finding that `performance.diagnosis` makes and grades."""
+    """Declare a finding that `performance.diagnosis` makes, with its severity."""
     return {finding_id: Check(resources.from_sample(finding_id), (METRICS, SAMPLE, *needs), **fields)}
 
 
@@ -72,7 +72,7 @@ FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
     **_from_target("latest-not-restorable"),
     **_from_target("backup-damaged"),
     **_from_target("changes-behind"),
-    # It may be the only sign of a restore by someone else.
+    # A new timeline is alerted on, because it may be the only sign that the cluster was restored without balsadm.
     **_from_target("timeline-started", alerting=Alerting.ALSO_AS_INFO, explains=("latest-not-restorable",)),
     **_from_target("backup-copy-failing"),
     **_from_target("backup-job-broken", explains=(*_STALE_BACKUP_SYMPTOMS, "guard-lost")),
@@ -83,7 +83,7 @@ FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
     **_from_target("guard-failing", alerting=Alerting.EXPECTED_OF_OPERATION, explains=_STALE_BACKUP_SYMPTOMS),
     **_from_target("guard-lost"),
     **_from_target("guards-take-turns"),
-    # The key may be kept elsewhere on purpose, so `doctor` passes.
+    # Only `info`, so that `doctor` passes: the decryption key may be kept on another machine on purpose.
     **_from_target("no-restore-tests", alerting=Alerting.ALSO_AS_INFO),
     **_from_target("recovery-sheet-stale", alerting=Alerting.EXPECTED_OF_OPERATION),
 }
@@ -275,13 +275,14 @@ def _with_severity_and_advice(finding: Finding, check: Check, facts: Facts) -> F
     is_note = not check.severity and finding.severity == INFO
     if check.is_advised and not finding.remedy and not is_note:
         return _with_advice(finding, situation_of(facts, finding.about))
-    # A finding that refers to `recover` can give its advice directly once the survey has seen as much.
+    # Instead of "run `recover`", give the advice of `recover` if the survey has already read the copies of the data.
     if finding.remedy == RECOVER and facts.are_copies_read and (situation := situation_of(facts)).copies:
         return _with_advice(finding, situation)
     return finding
 
 
 def _with_advice(finding: Finding, situation: Situation) -> Finding:
+    """Replace a finding's remedy by the commands that `recover` advises in this situation."""
     fields = {**finding.facts, "situation": situation.fields}
     return replace(finding, remedy=situation.command, otherwise=situation.otherwise, facts=fields)
 

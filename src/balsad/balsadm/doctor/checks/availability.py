@@ -14,6 +14,7 @@ from dataclasses import asdict, replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
@@ -88,23 +89,33 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
 
 def went_back(facts: Facts) -> Iterator[Finding]:
     """Report that the cluster is behind balsadm's record of it, unless a copy shows what it lacks."""
-    if facts.setback is not None and not facts.second_clusters and not facts.has_missed_copies:
+    if facts.setback is not None and not _must_choose_data(facts):
         fields = asdict(facts.setback)
-        yield Finding(id="went-back", about=facts.title, remedy="", facts={"state": fields.pop("unit"), **fields})
+        unit = fields.pop("unit")  # what has decreased; it selects the text
+        yield Finding(id="went-back", about=facts.title, remedy="", facts={"state": unit, **fields})
+
+
+def _must_choose_data(facts: Facts) -> bool:
+    """Whether a second cluster or a missed copy exists, so that the operator must first choose which data to keep."""
+    return bool(facts.second_clusters) or facts.has_missed_copies
 
 
 def caller_silent(facts: Facts) -> Iterator[Finding]:
     """Report each unlisted server that calls the only member. That member may have lost its data."""
     for url in facts.silent_callers:
         host = hostname_of(url)
-        fields = {"member": facts.members[0].name, "state": "unexamined" if facts.are_copies_read else ""}
-        remedy = ssh_command(host, "true") if facts.are_copies_read else RECOVER
+        remedy: Advice
+        if facts.are_copies_read:  # the search of the hosts has not examined this one: test the login
+            state, remedy = "unexamined", ssh_command(host, "true")
+        else:
+            state, remedy = "", RECOVER
+        fields = {"member": facts.members[0].name, "state": state}
         yield Finding(id="caller-silent", about=host, remedy=remedy, facts=fields)
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:
     """Report servers that are set up for the cluster but not listed, unless their data needs a choice first."""
-    if facts.missing_members is not None and not facts.second_clusters and not facts.has_missed_copies:
+    if facts.missing_members is not None and not _must_choose_data(facts):
         yield _with_rejoin_command(facts, facts.missing_members)
     if facts.removed_here is not None:  # this machine's member has data, but is not listed
         yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})
@@ -114,9 +125,12 @@ def rebuild_unfinished(facts: Facts) -> Iterator[Finding]:
     """Report the members that a rebuild has not added, or else the control planes that it has not restarted."""
     if (rebuild := facts.unfinished_rebuild) is None:
         return
-    state = "alone" if len(facts.voters) == 1 else "waiting"
     if not rebuild.waiting:
         state = "control-plane"
+    elif len(facts.voters) == 1:
+        state = "alone"
+    else:
+        state = "waiting"
     fields = {
         "state": state,
         "members": ", ".join(rebuild.names or rebuild.control_planes),

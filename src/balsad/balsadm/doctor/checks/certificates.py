@@ -12,7 +12,7 @@ from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts
 
 
 def ca_expiry(facts: Facts) -> Iterator[Finding]:
-    """Check the CA file that balsadm connects with. Members do not present theirs."""
+    """Check the CA file that balsadm connects with. The members' CA files cannot be seen over a connection."""
     if not facts.ca_file:
         return
     from balsad.balsadm.base import pem
@@ -23,7 +23,7 @@ def ca_expiry(facts: Facts) -> Iterator[Finding]:
 
 
 def cert_usage(facts: Facts) -> Iterator[Finding]:
-    """Report certificates that lack a key usage which they need: one finding for each member, an error if any."""
+    """Report certificates that lack a key usage which they need: one finding for each member, preferably an error."""
     findings: dict[str, Finding] = {}
     for certificate in facts.certificates:
         is_for_server_and_client = len(certificate.usages) >= 2
@@ -44,7 +44,7 @@ def _usage_defects(certificate: CertificateFacts) -> list[Finding]:
         return list(usage_defects(certificate.about, certificate.usages, [role]))
 
     if not certificate.is_peer:
-        # One that no host has presented is balsadm's own.
+        # A certificate without a `host` was read from a file: it is balsadm's own client certificate.
         return defects_as(Role.SERVER if certificate.host else Role.CLIENT)
     if defects := defects_as(Role.PEER):
         return defects

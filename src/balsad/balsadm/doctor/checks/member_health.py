@@ -21,7 +21,7 @@ from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvide
 from balsad.balsadm.survey.table.blockers import url_test_command
 
 _REPORTED_ELSEWHERE: Final = (Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)
-"""As `member-hidden`, `alarm-corrupt` and `cluster-mismatch`."""
+"""These verdicts are reported as `member-hidden`, `alarm-corrupt` and `cluster-mismatch`."""
 _DATA_TEXTS: Final = {
     DataState.MISSING: "data-missing",
     DataState.DAMAGED: "data-damaged",
@@ -41,7 +41,9 @@ def member_down(facts: Facts) -> Iterator[Finding]:
 
 def _why_not_formed(member: MemberFacts, facts: Facts) -> dict[str, object]:
     """Return the fields for a member of a cluster that may be new, where an empty data directory is no fault."""
-    error = next((own.log_line or own.state for own in facts.diagnoses if own.member == member.name), "")
+    error = next(
+        (diagnosis.log_line or diagnosis.state for diagnosis in facts.diagnoses if diagnosis.member == member.name), ""
+    )
     host = replace(member.host, data=DataState.PRESENT, lacks_log=False, reason=error)
     state = Health.NO_QUORUM if host.is_running else Health.STOPPED
     return {
@@ -71,7 +73,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
     """Select a more specific text than that of the member's health, if there is one. The first match wins."""
     if member.crashes:
         return {"state": "crash-loop", "count": str(member.crashes)}
-    if member.health is Health.DOWN and member.host.obstacle is not None and member.host.obstacle.link is not None:
+    has_broken_link = member.host.obstacle is not None and member.host.obstacle.link is not None
+    if member.health is Health.DOWN and has_broken_link:
         return {"variant": "link"}
     if member.host.lacks_descriptors:
         return {"variant": "descriptors"}
@@ -140,6 +143,7 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
 
 
 def _exit_fields(host: HostEvidence) -> dict[str, object]:
+    """Return the evidence that etcd has exited: its error and, if a setting is to blame, where that is set."""
     fields: dict[str, object] = {"id": "exited", "reason": host.fatal_error or host.reason}
     if host.setting_places:
         fields |= {"variant": "memory" if host.has_run_out_of_memory else "setting", "places": host.setting_places}
@@ -149,7 +153,7 @@ def _exit_fields(host: HostEvidence) -> dict[str, object]:
 def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
     """Report a member that serves from an empty mount point. For a failed member, `member_down` says that."""
     for member in facts.members:
-        # The host of a serving member is tested for no other obstacle than data that is not on its disk.
+        # For a serving member, the survey tests only whether its disk is mounted, so any obstacle means that.
         if member.health.is_serving and member.host.obstacle is not None:
             yield Finding(id="disk-not-mounted", about=member.name, remedy="", facts=host_fields(member))
 
@@ -172,13 +176,18 @@ def member_hidden(facts: Facts) -> Iterator[Finding]:
 
 
 def _may_be_misadvertised(member: MemberFacts, reachable: Sequence[MemberFacts]) -> bool:
-    """Whether nothing listens at its client URL, or only this member has that URL on another host than its peer URL."""
+    """Whether the member probably advertises a wrong client URL.
+
+    The signs: nothing listens there, or its client and peer URLs name different hosts, unlike those of all `reachable`.
+    """
 
     def has_one_host(candidate: MemberFacts) -> bool:
         peer_hosts = {address(url).rpartition(":")[0] for url in candidate.peer_urls}
         return any(address(url).rpartition(":")[0] in peer_hosts for url in candidate.client_urls)
 
-    return member.error == "connection refused" or (not has_one_host(member) and all(map(has_one_host, reachable)))
+    if member.error == "connection refused":
+        return True
+    return not has_one_host(member) and all(map(has_one_host, reachable))
 
 
 def member_zombie(facts: Facts) -> Iterator[Finding]:

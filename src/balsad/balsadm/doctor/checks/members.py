@@ -32,6 +32,7 @@ from balsad.balsadm.survey.table.situation import RECOVER
 
 T = TypeVar("T")
 _IN_SYNC_ENTRIES: Final = 1000
+"""A learner that is at most this many log entries behind has caught up."""
 _CLOCK_SKEW_S_MAX: Final = 1.0
 """The difference at which etcd warns, too."""
 
@@ -66,16 +67,16 @@ def _servers_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterato
     history of this cluster's data. Only one second cluster is reported, because one choice between the histories
     resolves all.
     """
-    second_clusters = {second_cluster.name for second_cluster in facts.second_clusters}
+    second_cluster_names = {second_cluster.name for second_cluster in facts.second_clusters}
     for member in facts.responding:
-        if member.cluster_id != expected_id and member.name not in second_clusters:
+        if member.cluster_id != expected_id and member.name not in second_cluster_names:
             fields = {"found": member.cluster_id, "wanted": expected_id, **host_fields(member)}
             yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
     foreign_servers = {
         member.name: member.foreign_server for member in facts.members if member.foreign_server is not None
     }
     for name, foreign_server in foreign_servers.items():
-        if foreign_server.name not in second_clusters:
+        if foreign_server.name not in second_cluster_names:
             fields = {
                 "state": "stranger",
                 "name": foreign_server.name,
@@ -83,28 +84,33 @@ def _servers_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterato
                 "wanted": expected_id,
             }
             yield Finding(id="cluster-mismatch", about=name, severity="error", remedy="", facts=fields)
-    for second_cluster in facts.second_clusters[:1]:
-        state = "ahead" if second_cluster.is_member else "rival"
-        fields = {
-            "state": state,
-            "found": second_cluster.cluster_id,
-            "wanted": expected_id,
-            "endpoint": second_cluster.endpoint,
-        }
-        if second_cluster.is_clone:
-            fields["variant"] = "started-alone"
-        yield Finding(id="cluster-mismatch", about=second_cluster.name, severity="error", remedy="", facts=fields)
+    if facts.second_clusters:
+        yield _second_cluster_finding(facts, expected_id)
+
+
+def _second_cluster_finding(facts: Facts, expected_id: str | None) -> Finding:
+    """Describe the first of the second clusters."""
+    second_cluster = facts.second_clusters[0]
+    fields = {
+        "state": "ahead" if second_cluster.is_member else "rival",
+        "found": second_cluster.cluster_id,
+        "wanted": expected_id,
+        "endpoint": second_cluster.endpoint,
+    }
+    if second_cluster.is_clone:
+        fields["variant"] = "started-alone"
+    return Finding(id="cluster-mismatch", about=second_cluster.name, severity="error", remedy="", facts=fields)
 
 
 def _endpoints_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report endpoints that belong to no member. The list of endpoints is then wrong, not the cluster."""
     reported_ids = {member.foreign_server.cluster_id for member in facts.members if member.foreign_server is not None}
     client_urls = [url for member in facts.members for url in member.client_urls]
-    for endpoint, id in facts.foreign_endpoints.items():
-        if id == expected_id or id in reported_ids:
+    for endpoint, cluster_id in facts.foreign_endpoints.items():
+        if cluster_id == expected_id or cluster_id in reported_ids:
             continue
         remedy = ""
-        fields = {"found": id, "wanted": expected_id}
+        fields = {"found": cluster_id, "wanted": expected_id}
         if facts.has_quorum:
             remedy = f"endpoints = {json.dumps(client_urls)}"
             fields["state"] = "endpoint"
@@ -113,7 +119,8 @@ def _endpoints_of_other_clusters(facts: Facts, expected_id: str | None) -> Itera
 
 def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report that the members agree on another cluster ID than the one in the cluster file."""
-    if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.second_clusters:
+    is_id_different = facts.recorded_id and expected_id and facts.recorded_id != expected_id
+    if is_id_different and not facts.second_clusters:
         fields = {"found": expected_id, "wanted": facts.recorded_id, "state": "recorded"}
         remedy: Advice = MembershipEdit(f'id = "{expected_id}"')
         otherwise: Advice = ""
@@ -130,22 +137,23 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
 
 
 def _is_behind_backups(facts: Facts) -> bool:
+    """Whether a backup has a higher revision than every member, and the operator has not accepted that."""
     is_loss_reported = any(finding.id == "data-lost" for finding in facts.backup_findings)
     if facts.backup_health is not None and facts.backup_health.is_cluster_behind and not is_loss_reported:
         return False  # the operator has chosen to keep the cluster as it is
-    saved = max((backup.revision for backup in facts.backups or ()), default=0)
+    backup_revision = max((backup.revision for backup in facts.backups or ()), default=0)
     revisions = [member.revision for member in facts.responding]
-    if facts.backup_health is not None:  # it has read the revision again if a backup is newer than the probes
+    if facts.backup_health is not None:  # its revision is more recent if a backup was taken after the survey
         revisions.append(facts.backup_health.revision)
-    return max(revisions, default=0) < saved
+    return max(revisions, default=0) < backup_revision
 
 
 def alarm_corrupt(facts: Facts) -> Iterator[Finding]:
     """Report each CORRUPT alarm, for the whole cluster if it names no listed member."""
     names = {member.id: member.name for member in facts.members}
-    for id, alarm in facts.alarms.items():
+    for member_id, alarm in facts.alarms.items():
         if alarm == "CORRUPT":
-            yield Finding(id="alarm-corrupt", about=names.get(id) or facts.title, remedy="")
+            yield Finding(id="alarm-corrupt", about=names.get(member_id) or facts.title, remedy="")
 
 
 def hash_differs(facts: Facts) -> Iterator[Finding]:
@@ -184,12 +192,12 @@ def _skew_s(member: MemberFacts, other: MemberFacts) -> float:
 def version_mixed(facts: Facts) -> Iterator[Finding]:
     """Report the members that run an older release series than another."""
     newest = max((member.minor_version for member in facts.responding), default=())
-    # A series is a pair such as (3, 5). A shorter one is of no use for planning an upgrade.
+    # A series is a pair such as (3, 5). A version without a minor number is ignored for planning the upgrade.
     oldest = min((member.minor_version for member in facts.responding if len(member.minor_version) > 1), default=())
     # An upgrade cannot skip a series, so the oldest member may need another one first.
     next_series = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
     for member in facts.responding:
-        if facts.held_member and member.name == facts.held_member:
+        if facts.held_member and member.name == facts.held_member:  # an upgrade keeps it on the old release on purpose
             fields = {"found": member.version, "wanted": series_name(newest), "state": "held"}
             remedy: Advice = balsadm("upgrade", "--finalize")
             yield Finding(id="version-mixed", about=member.name, severity="info", remedy=remedy, facts=fields)

@@ -18,7 +18,7 @@ _RECOVER_SPACE: Final = balsadm("recover space")
 _DAY_S: Final = 86400.0
 _SOON_DAYS: Final = 14
 _HALF_FULL: Final = 0.5
-"""Below it a burst of writes would be taken for a trend."""
+"""No forecast is made below this share of the quota, where a burst of writes would be mistaken for a trend."""
 _NEARLY_FULL: Final = 0.9
 _SPAN_S_MIN: Final = _DAY_S
 """Growth over a shorter period is no basis for a forecast in days."""
@@ -86,14 +86,15 @@ def fragmented(facts: Facts) -> Iterator[Finding]:
 
 
 def no_compaction(facts: Facts) -> Iterator[Finding]:
-    """Report a long history that was never compacted. Only Kubernetes does that without being configured to."""
+    """Report a long history that was never compacted. By default, etcd compacts only if a client asks it to."""
     compacted = [key_hash.compacted for key_hash in facts.hashes]
     for member in facts.responding:
         value = None if member.metrics is None else member.metrics.value("etcd_debugging_mvcc_compact_revision")
         if value is not None:
             compacted.append(int(value))
     revision = max((member.revision for member in facts.responding), default=0)
-    if compacted and max(compacted) <= 0 and revision > _UNCOMPACTED_REVISIONS_MAX:
+    is_never_compacted = bool(compacted) and max(compacted) <= 0
+    if is_never_compacted and revision > _UNCOMPACTED_REVISIONS_MAX:
         remedy = "--auto-compaction-mode=periodic --auto-compaction-retention=1h"
         yield Finding(id="no-compaction", remedy=remedy, facts={"revision": revision})
 
@@ -103,7 +104,7 @@ def no_compaction(facts: Facts) -> Iterator[Finding]:
 _DEFAULT_ELECTION_TIMEOUT_MS: Final = 1000
 _CHANGES_AN_HOUR_MAX: Final = 3
 _CHANGES_MIN: Final = 8
-"""A rolling restart or a single outage causes fewer."""
+"""Fewer leader changes than this are not reported: a rolling restart or a single outage explains them."""
 
 
 def from_sample(check_id: str) -> Callable[[Facts], Iterator[Finding]]:

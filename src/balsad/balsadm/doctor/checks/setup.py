@@ -17,28 +17,29 @@ _SIGN: Final = "openssl x509 -req -copy_extensions copyall -CA ca.pem -CAkey ca-
 
 
 def cert_expiry(facts: Facts) -> Iterator[Finding]:
-    """Report certificates that expire soon, have expired, or are not valid yet. One of a member's two is reported."""
-    early = {certificate.about: certificate.starts_at for certificate in facts.early_certificates}
-    for about, starts_at in early.items():
+    """Report certificates that expire soon, have expired, or are not valid yet. One finding for each owner."""
+    not_yet_valid = {certificate.about: certificate.starts_at for certificate in facts.early_certificates}
+    for about, starts_at in not_yet_valid.items():
         assert starts_at is not None
         fields = {"date": f"{datetime.fromtimestamp(starts_at, UTC):%Y-%m-%d %H:%M} UTC", "state": "early"}
         yield Finding(id="cert-expiry", about=about, severity="error", remedy="date -u", facts=fields)
 
+    # A member has a client and a peer certificate. Only the one that expires first is reported.
     earliest_by_owner: dict[str, CertificateFacts] = {}
     for certificate in sorted(facts.certificates, key=lambda certificate: certificate.expires_at):
         earliest_by_owner.setdefault(certificate.about, certificate)
     for certificate in earliest_by_owner.values():
-        days = int((certificate.expires_at - facts.now) // _DAY_S)
-        if days >= _SOON_DAYS or certificate.about in early:
+        days_left = int((certificate.expires_at - facts.now) // _DAY_S)
+        if days_left >= _SOON_DAYS or certificate.about in not_yet_valid:
             continue
         yield Finding(
             id="cert-expiry",
             about=certificate.about,
-            severity="warning" if days >= 0 else "error",
+            severity="warning" if days_left >= 0 else "error",
             remedy=CertificateChange.of("certs renew"),
             facts={
                 "date": date.fromtimestamp(certificate.expires_at).isoformat(),
-                "state": "valid" if days >= 0 else "expired",
+                "state": "valid" if days_left >= 0 else "expired",
             },
         )
 
@@ -93,7 +94,7 @@ def cron_every_minute(facts: Facts) -> Iterator[Finding]:
             continue
         minute, hour = fields[:2]
         if minute == "*" and hour != "*":
-            remedy = line.text.strip().replace("*", "0", 1)
+            remedy = line.text.strip().replace("*", "0", 1)  # the same line, with minute 0
             yield Finding(id="cron-every-minute", about=line.path, remedy=remedy, facts={"line": line.text.strip()})
 
 
@@ -101,7 +102,9 @@ def stale_dirs(facts: Facts) -> Iterator[Finding]:
     """Report data that was moved aside long ago."""
     if facts.machine is None:
         return
-    for aside in facts.machine.old_data_dirs:
-        days = int((facts.now - aside.moved_at) // _DAY_S)
+    for old_dir in facts.machine.old_data_dirs:
+        days = int((facts.now - old_dir.moved_at) // _DAY_S)
         if days >= _STALE_DAYS:
-            yield Finding(id="stale-dirs", about=aside.path, remedy=f"rm -r {quote(aside.path)}", facts={"days": days})
+            yield Finding(
+                id="stale-dirs", about=old_dir.path, remedy=f"rm -r {quote(old_dir.path)}", facts={"days": days}
+            )

@@ -38,19 +38,22 @@ _REFUSED: Final = "connection refused"
 
 
 def broken_link(facts: Facts) -> Iterator[Finding]:
-    """Report what the check of the URLs has found, unless it is the reason why a member is down."""
+    """Report the URLs that the survey could not use from a member's host, such as a name that does not resolve.
+
+    `facts.broken_links` omits a link that keeps a member down, because `member-down` names that as its cause.
+    """
     for obstacle in facts.broken_links:
         link = obstacle.link
         assert link is not None
         fields: dict[str, object] = {"evidence": {"id": obstacle.id, **obstacle.facts}}
         if link.test:
-            kind = "test"
+            advice_variant = "test"
         elif link.is_renewable:
-            kind = "renew"
+            advice_variant = "renew"
         else:
-            kind = link.cause.value
-        if facts.has_quorum:  # otherwise the way out of the outage follows
-            fields["advice"] = {"id": "broken-link", "variant": kind}
+            advice_variant = link.cause.value
+        if facts.has_quorum:  # without a quorum, `no-leader` has the advice
+            fields["advice"] = {"id": "broken-link", "variant": advice_variant}
         yield Finding(
             id="broken-link",
             severity="warning" if link.is_about_trust else "error",
@@ -61,12 +64,16 @@ def broken_link(facts: Facts) -> Iterator[Finding]:
 
 
 def is_explained(finding: Finding, facts: Facts, ids: Sequence[str]) -> bool:
-    """Whether the hosts have shown the cause of what the member list only suggests, and that is reported too."""
+    """Whether to drop a finding of `_SUGGESTED` because a broken link of the same member is reported as its cause.
+
+    `ids` are the checks that run; empty means all.
+    """
     if finding.id not in _SUGGESTED or (ids and "broken-link" not in ids):
         return False
     obstacles = [*facts.broken_links, *(member.host.obstacle for member in facts.members)]
     names = {finding.about, *str(finding.facts.get("members", "")).split(", ")}
-    return any(own is not None and own.link is not None and own.link.member in names for own in obstacles)
+    links = [obstacle.link for obstacle in obstacles if obstacle is not None and obstacle.link is not None]
+    return any(link.member in names for link in links)
 
 
 def url_scheme(facts: Facts) -> Iterator[Finding]:
@@ -79,7 +86,7 @@ def url_scheme(facts: Facts) -> Iterator[Finding]:
 def _schemes_among_members(facts: Facts) -> Iterator[Finding]:
     for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
         # `member update` replaces all of the member's peer URLs.
-        all_urls = ",".join(f"{_scheme_of(correct)}://{address(own)}" for own in member.peer_urls)
+        all_urls = ",".join(f"{_scheme_of(correct)}://{address(listed_url)}" for listed_url in member.peer_urls)
         update = MembershipEdit(facts.etcdctl("member", "update", member.id, f"--peer-urls={all_urls}"))
         yield _scheme_finding(url, correct, update)
     for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
@@ -107,7 +114,7 @@ def _minority_schemes(
     facts: Facts, select_urls: Callable[[MemberFacts], Sequence[str]]
 ) -> Iterator[tuple[MemberFacts, str, str]]:
     """Yield each member that lacks the most common scheme, with its first URL and the corrected one."""
-    # A tie goes to the first scheme, which must not be that of a member that does not work.
+    # In a tie, the scheme that is counted first wins, so the healthy members come first.
     by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
     common = most_common(_scheme_of(url) for member in by_health for url in select_urls(member))
     for member in facts.members:
@@ -165,17 +172,21 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
 
 
 def _listed_at_loopback(facts: Facts, member: MemberFacts) -> Finding | None:
-    """Report a member that no other host can reach: a fault if it has peers there, a hint if it listens for them."""
+    """Report a member whose peer URLs are all on the loopback address, where no other host can reach it.
+
+    That is a warning if a peer is on another host, and a note if the member merely listens on another address.
+    """
     if not all(map(is_loopback, member.peer_urls)):
         return None
     peer_urls = [url for peer in facts.members for url in peer.peer_urls]
     peer_urls += [url for server in facts.installed for url in server.peer_urls]
     is_local = partial(is_loopback, or_unspecified=True)
-    if all(map(is_local, (*peer_urls, *member.host.peer_listen_urls))):
+    are_all_peers_local = all(map(is_local, peer_urls))
+    if are_all_peers_local and all(map(is_local, member.host.peer_listen_urls)):
         return None
     return Finding(
         id="peer-url",
-        severity="info" if all(map(is_local, peer_urls)) else "warning",
+        severity="info" if are_all_peers_local else "warning",
         about=member.name,
         remedy=MoveToAddress(member.name, "ADDRESS").line,
         facts={"state": "loopback", "url": member.peer_urls[0], "id": member.id},
@@ -238,16 +249,25 @@ def name_mismatch(facts: Facts) -> Iterator[Finding]:
     """Report names in --initial-cluster or the cluster file that differ from those in the member list."""
     named = [member for member in facts.members if member.name != member.id]  # an unstarted member has only an ID
     names_by_address = {address(url): member.name for member in named for url in member.peer_urls}
-    flags = facts.flags
-    for name, url in _initial_peers(flags):
+    yield from _names_in_initial_cluster(facts, names_by_address)
+    yield from _names_in_cluster_file(facts, list(names_by_address.values()))
+
+
+def _names_in_initial_cluster(facts: Facts, names_by_address: Mapping[str, str]) -> Iterator[Finding]:
+    """Report each entry of --initial-cluster whose peer address the member list has under another name."""
+    for name, url in _initial_peers(facts.flags):
         correct = names_by_address.get(address(url), name)
         if name != correct:
             fields = {"wanted": correct, "place": "--initial-cluster"}
             yield Finding(id="name-mismatch", about=name, remedy=_initial_cluster(facts), facts=fields)
+
+
+def _names_in_cluster_file(facts: Facts, member_names: Sequence[str]) -> Iterator[Finding]:
+    """Report each configured host that names no member, if there is a member that it may have been meant for."""
     section = f"clusters.{facts.title}.hosts"
-    unconfigured = [name for name in names_by_address.values() if name not in facts.host_names]
+    unconfigured = [name for name in member_names if name not in facts.host_names]
     for name in facts.host_names:
-        if unconfigured and name not in names_by_address.values():
+        if unconfigured and name not in member_names:
             fields = {"wanted": " / ".join(unconfigured), "place": f"[{section}]"}
             yield Finding(id="name-mismatch", about=name, remedy=f"[{section}.{unconfigured[0]}]", facts=fields)
 

@@ -71,21 +71,25 @@ def find_expired_certificates(server: ApiServer) -> Finding | None:
 def find_changed_address(server: ApiServer, etcd_address: str) -> Finding | None:
     """Check that the control plane's files and its certificate have the present address of this machine."""
     kubeconfig_hosts = [host for host, port in read_endpoints(server.root, LOCAL_KUBECONFIGS) if port == server.port]
-    used = kubeconfig_hosts if server.address is None else [server.address, *kubeconfig_hosts]
-    old = next((host for host in dict.fromkeys(used) if _is_lost(host, server.port)), None)
-    new = etcd_address
-    if server.address is not None and server.address != old:  # the manifest is already correct
-        new = server.address
+    configured_hosts = kubeconfig_hosts if server.address is None else [server.address, *kubeconfig_hosts]
+    old_address = next((host for host in dict.fromkeys(configured_hosts) if _is_lost(host, server.port)), None)
+    new_address = etcd_address
+    if server.address is not None and server.address != old_address:  # the manifest is already correct
+        new_address = server.address
 
-    if old is not None:
+    if old_address is not None:
         # The files change last, so that this finding remains if kubeadm fails.
-        commands = [*reissue_api_certificate(server, new, old), replace_address(server, old, new), RESTART_GROUP]
-        facts = {"old": old, "new": new, "path": str(server.root / "admin.conf")}
+        commands = [
+            *reissue_api_certificate(server, new_address, old_address),
+            replace_address(server, old_address, new_address),
+            RESTART_GROUP,
+        ]
+        facts = {"old": old_address, "new": new_address, "path": str(server.root / "admin.conf")}
         return Finding(id="kubernetes-address", severity="error", remedy=" && ".join(commands), facts=facts)
     # The operator may have edited all files, and forgotten the certificate.
-    if new in kubeconfig_hosts and (commands := reissue_api_certificate(server, new)):
+    if new_address in kubeconfig_hosts and (commands := reissue_api_certificate(server, new_address)):
         remedy = " && ".join([*commands, RESTART_GROUP])
-        return Finding(id="apiserver-certificate", severity="error", remedy=remedy, facts={"address": new})
+        return Finding(id="apiserver-certificate", severity="error", remedy=remedy, facts={"address": new_address})
     return None
 
 

@@ -49,12 +49,12 @@ def _resume_rotation(kubeconfig: Path) -> list[str]:
 
     kubeadm embeds the certificate in kubelet.conf, where it would expire after a year.
     """
-    rotated = read_kubeconfig_user(kubeconfig).get("client-key", _ROTATED_FILE)
-    if not os.path.exists(rotated):  # this kubelet does not rotate its certificate
+    rotated_file = read_kubeconfig_user(kubeconfig).get("client-key", _ROTATED_FILE)
+    if not os.path.exists(rotated_file):  # this kubelet does not rotate its certificate
         return []
     extract = command_line("sed", "-n", "s/.*client-.*-data: //p", str(kubeconfig))
-    refer = command_line("sed", "-i", rf"s|\(client-.*\)-data: .*|\1: {rotated}|", str(kubeconfig))
-    return [f"{extract} | base64 -d > {quote(rotated)}", refer]
+    point_to_rotated = command_line("sed", "-i", rf"s|\(client-.*\)-data: .*|\1: {rotated_file}|", str(kubeconfig))
+    return [f"{extract} | base64 -d > {quote(rotated_file)}", point_to_rotated]
 
 
 def reissue_api_certificate(server: ApiServer, address: str, old_address: str | None = None) -> list[str]:
