@@ -68,7 +68,7 @@ class ActionLog:
             return LogState()
         self.known = numbers[-1]
         if self._last.number != self.known:
-            self._last = self._get(self.known)[1]
+            _entry, self._last = self._get(self.known)
         return self._last
 
     def entries(self, limit: int) -> list[Entry]:
@@ -83,7 +83,7 @@ class ActionLog:
         if not self._target.put_new(name, data):
             return None
         self.known = changed.number
-        if entry.event == Event.BEGIN and (not self._target.is_exclusive or self._target.put_new(name, data)):
+        if entry.event == Event.BEGIN and self._allows_overwriting(name, data):
             # The target has no conditional writes, so another guard may have begun as well.
             end = Entry(event=Event.END, at=entry.at, by=entry.by, act=entry.act, result=Result.CANCELLED)
             self.append(changed, end)
@@ -92,6 +92,10 @@ class ActionLog:
             with suppress(Problem):  # the target may be append-only
                 self._target.delete([self._name(changed.number - _ENTRIES_KEPT)])
         return changed
+
+    def _allows_overwriting(self, name: str, data: bytes) -> bool:
+        """Whether the target lacks conditional writes: it says so, or it accepts the existing `name` a second time."""
+        return not self._target.is_exclusive or self._target.put_new(name, data)
 
     def _numbers(self) -> list[int]:
         names = (item.name.removeprefix(self.prefix) for item in self._target.list(self.prefix))

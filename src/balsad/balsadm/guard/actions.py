@@ -39,9 +39,9 @@ from balsad.balsadm.operations.small_repairs.compaction import compaction
 from balsad.balsadm.survey.api_facts import initial_facts
 
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
-"""Refusals that mean that an operator was first."""
+"""The IDs of the refusals which mean that an operator has begun a repair first."""
 _MAY_LOSE_WRITES: Final = "loss-not-chosen"
-"""A refusal that may pass: a busy member's db file cannot always be read. If it lasts, a preflight reports it."""
+"""A refusal that may be temporary: a busy member's db file cannot always be read. A preflight reports a lasting one."""
 _RESUME: Final = ("recover", "resume")
 _RETRY_S: Final = 30.0
 _SIGNAL_S: Final = 1.0
@@ -56,11 +56,15 @@ class ActionOutcome(NamedTuple):
 
 
 class _Obstacle(NamedTuple):
+    """When and why a preflight failed."""
+
     at: float
     reason: str
 
 
 class ActionRunningError(Problem):
+    """Another process on this machine runs an action for this cluster."""
+
     def __init__(self) -> None:
         super().__init__("guard-acts-here", code=REFUSED)
 
@@ -97,9 +101,11 @@ class Actions:
         self._state = state.read(ActionState, self._path)
         self._thread: threading.Thread | None = None
         self._obstacles: dict[str, _Obstacle] = {}
+        """By `Decision.key`."""
         self._findings: frozenset[Key] = frozenset()
         self._stop = threading.Event()
         self._interrupted: ActionRecord | None = None
+        """An action that a restart of the guard has interrupted, and that `_begin_due` must resume."""
         self._last_error = ""
         self._is_in_preflight = False
         self._observation_lock = threading.Lock()
@@ -155,6 +161,7 @@ class Actions:
                 self._report(error)
 
     def _begin_due(self, decisions: Sequence[Decision]) -> None:
+        """Update the alerts about obstacles. Then resume an interrupted action, or begin the most urgent due one."""
         needed = {decision.key: decision for decision in decisions if decision.need is not None}
         self._obstacles = {key: obstacle for key, obstacle in self._obstacles.items() if key in needed}
         # Compaction is usually blocked because the members compact by themselves, which is not a problem.
@@ -257,11 +264,8 @@ class Actions:
         alerts = [alert("guard-failed", action, f"{action.action} {action.about}".strip()) for action in journal.failed]
         if journal.stopped is not None:
             stopped = alert("guard-stopped", journal.stopped)
-            alerts.append(
-                replace(
-                    stopped, severity=ERROR, otherwise=self._context.session.for_any_machine(balsadm("recover resume"))
-                )
-            )
+            resume_repair = self._context.session.for_any_machine(balsadm("recover resume"))
+            alerts.append(replace(stopped, severity=ERROR, otherwise=resume_repair))
         if journal.open is not None and now - journal.open.at > _OVERDUE_S:
             alerts.append(alert("guard-unended", journal.open))
         return alerts
@@ -277,7 +281,10 @@ class Actions:
         )
 
     def _announce_result(self, action: ActionRecord, outcome: ActionOutcome) -> None:
-        """Failures are not announced here: they stay open as alerts until they are acknowledged."""
+        """Log the result, and send it to the channels unless the action has failed or was cancelled.
+
+        Failures are not announced here: they stay open as alerts until they are acknowledged.
+        """
         text = result_text(self._context.text, action, outcome.result)
         with self.result_lock:
             self.ended_count += 1
@@ -329,16 +336,21 @@ class Actions:
             self._save(acts_since=now)
             self.is_replacing = due.action == MEMBER
             self._log.say("guard.begins-action", action=action_text(texts, due), reason=reason_text(texts, due.need))
-            if due.action == COMPACTION:
-                outcome = self._compact(due.revision)
-            else:
-                # The name may belong to another member by the time that the command runs.
-                lost_id = next((voter.id for voter in before.voters if voter.name == due.about), due.about)
-                selected = replace(due, about=lost_id) if due.action == MEMBER else due
-                outcome = self._run_command(_command(selected, "--yes").words, lock)
+            outcome = self._perform(due, before, lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
 
+    def _perform(self, due: Decision, before: ClusterView, lock: socket.socket) -> ActionOutcome:
+        """Compact the history, or run the action's command. `before` is the last observation of the cluster."""
+        if due.action == COMPACTION:
+            return self._compact(due.revision)
+        if due.action == MEMBER:
+            # Select the member by its ID: the name may belong to another one by the time that the command runs.
+            lost_id = next((voter.id for voter in before.voters if voter.name == due.about), due.about)
+            due = replace(due, about=lost_id)
+        return self._run_command(_command(due, "--yes").words, lock)
+
     def _preflight(self, facts: ClusterView, due: Decision) -> str:
+        """Return the obstacle, or an empty string. Meanwhile, `check` keeps observing the cluster."""
         self._is_in_preflight = True
         try:
             return preflight(self._context, facts, due)
@@ -358,6 +370,7 @@ class Actions:
             self._finish(log, action, self._verify(action.about, before, outcome))
 
     def _run_command(self, arguments: Sequence[str], lock: socket.socket) -> ActionOutcome:
+        """Run balsadm in a child process that inherits the lock, and convert its exit code to an outcome."""
         context = self._context
         try:
             result = run_balsadm(context, "guard-act", REPAIR_FLAGS, *arguments, holds=[lock.fileno()])
@@ -394,7 +407,9 @@ class Actions:
 
     def _wait_until_healthy(self, member: str, before: ClusterView) -> list[str]:
         """Wait for the voters that were healthy before, and for `member`. Returns those that stay unhealthy."""
-        expected = {voter.name for voter in before.voters if voter.is_healthy} | ({member} - {""})
+        expected = {voter.name for voter in before.voters if voter.is_healthy}
+        if member:  # empty for an action on the whole cluster
+            expected.add(member)
         deadline = time.monotonic() + self._timings.health_s
         while True:
             facts = assess(self._context)
@@ -421,7 +436,8 @@ class Actions:
 
 
 def _command(decision: Decision, *flags: str) -> NextCommand:
-    return RULES[decision.action].command.with_arguments(*flags, *filter(None, [decision.about]))
+    member = [decision.about] if decision.about else []
+    return RULES[decision.action].command.with_arguments(*flags, *member)
 
 
 def lock_machine(cluster: str) -> socket.socket:

@@ -27,7 +27,8 @@ Key = tuple[str, str]
 
 
 def alert_key(id: str, about: str) -> Key:
-    return id, "" if id in _ONE_PER_CLUSTER else about
+    """Return the key of a finding's alert. The subject is left out if the cluster has only one such alert."""
+    return (id, "") if id in _ONE_PER_CLUSTER else (id, about)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -141,13 +142,13 @@ class AlertTracker:
         current = {alert.key: alert for alert in result.found}
         due = []
         for key, alert in current.items():
-            before = self._alerts.get(key)
-            if before is None:
-                before = self._alerts[key] = replace(alert, since=result.now, seen=result.now, owner=self._owner)
+            previous = self._alerts.get(key)
+            if previous is None:  # a new problem waits for a second check, unless probes have confirmed it
+                previous = self._alerts[key] = replace(alert, since=result.now, seen=result.now, owner=self._owner)
                 if alert.id not in result.confirmed:
                     continue
-            alert = replace(alert, since=before.since, seen=result.now, owner=before.owner)
-            alert = replace(alert, told=before.told, sent_as_error=before.sent_as_error)
+            alert = replace(alert, since=previous.since, seen=result.now, owner=previous.owner)
+            alert = replace(alert, told=previous.told, sent_as_error=previous.sent_as_error)
             self._alerts[key] = alert
             if alert.severity == ERROR:
                 due += [Notification(alert, name) for name in self._channels if name not in alert.sent_as_error]
@@ -158,6 +159,7 @@ class AlertTracker:
         return due
 
     def _resolve(self, alert: Alert, result: CheckResult) -> list[Notification]:
+        """Handle an alert that this check did not find: keep it open, resolve it, or drop it if it was never sent."""
         if alert.told and result.may_hide(alert):
             self._alerts[alert.key] = replace(alert, seen=result.now)
         elif result.now - alert.seen >= self._resolve_after_s:
@@ -181,6 +183,7 @@ class AlertTracker:
 
 
 def _without(alert: Alert, channels: set[str]) -> Alert:
+    """Return the alert as if these channels had never been notified."""
     return replace(
         alert,
         told=[name for name in alert.told if name not in channels],

@@ -50,24 +50,23 @@ def assess(
     """The cluster's current state; None if no member responds. `findings` come from the last `doctor`."""
     with closing(SilentContext(context)) as silent:
         try:
-            first, statuses = probe_facts(silent)
-            known = gather(silent, first, frozenset({METRICS}))
+            probed, statuses = probe_facts(silent)
+            observed = gather(silent, probed, frozenset({METRICS}))
             compactor = "kube-apiserver" if find_compactor and _has_api_server(silent) else ""
         except (Problem, RequestError):
             return None
     health = cluster_health(statuses)
-    responding = [member for member in known.members if member.is_alive]
+    responding = [member for member in observed.members if member.is_alive]
     metrics = [member.metrics for member in responding if member.metrics is not None]
+    compacted = max((values.value("etcd_debugging_mvcc_compact_revision") or 0 for values in metrics), default=0)
     return ClusterView(
         cluster_id=next((member.cluster_id for member in responding), ""),
-        members=tuple(_member(member, findings, has_metrics=bool(metrics)) for member in known.members),
+        members=tuple(_member(member, findings, has_metrics=bool(metrics)) for member in observed.members),
         has_leader=health.has_quorum,
         is_full=any(alarm == "NOSPACE" for _, alarm in health.alarms),
-        repair="" if known.repair is None else known.repair.id,
+        repair="" if observed.repair is None else observed.repair.id,
         revision=max((member.revision for member in responding), default=0),
-        compacted=int(
-            max((values.value("etcd_debugging_mvcc_compact_revision") or 0 for values in metrics), default=0)
-        ),
+        compacted=int(compacted),
         compactor=compactor,
         findings=findings,
     )
@@ -139,6 +138,11 @@ def _member_obstacles(context: Context, facts: ClusterView, name: str) -> Iterat
     for leftover in on_host(host):
         if leftover.path.startswith(f"{host.data_dir}/repair."):
             yield context.text("guard.repair-there", path=leftover.path, host=host.place)
+    yield from _doubts_about_other_members(context, name)
+
+
+def _doubts_about_other_members(context: Context, name: str) -> Iterator[str]:
+    """Yield the reasons to doubt that all members except this one have the same keys."""
     result = run_balsadm(context, "guard-look", CONNECTION, "doctor", "hash-differs", timeout_s=_HASH_TIMEOUT_S)
     for finding in result["findings"]:
         if finding["id"] != "hash-differs" or finding["about"] != name:
@@ -163,7 +167,7 @@ def _objection_of_recover(context: Context, name: str) -> str:
 
 
 def _without_commands(context: Context, output: Mapping[str, Any]) -> str:
-    """The errors of `recover`. Its last finding repeats the way out, and the alert has a command of its own."""
+    """Return the errors of `recover` without their advice, because the alert has a command of its own."""
     errors = (item for item in output["findings"] if item["severity"] == "error" and item["id"] != "needs-operator")
     return " ".join(statement_of(finding_text(context, finding)) for finding in errors) or "-"
 

@@ -1,4 +1,9 @@
-"""`Backups`: the guard's archiver and daily restore test for one target, and the alerts that only they know."""
+"""`Backups`: runs the guard's archiver and daily restore test for one target, and reports their failures as alerts.
+
+A *target* is the directory or bucket with the backups, and the *copy* is the optional second target. The *archiver*
+stores every change there. Of several guards, one is *active* and archives; the others are on *standby*.
+daemon.py calls `alerts` after each check.
+"""
 
 from __future__ import annotations
 
@@ -116,7 +121,18 @@ class Backups:
         return context.session.for_any_machine(command)
 
     def _alerts(self, now: float) -> list[Alert]:
-        texts, archiver, alerts = self._context.text, self._archiver, []
+        """Return the alert about a stalled archiver, and one for each task whose last attempt has failed."""
+        stalled = self._stall_alert(now)
+        alerts = [] if stalled is None else [stalled]
+        for id, remedy in _REMEDIES.items():
+            if reason := self._failures[id]:
+                text = self._context.text(f"finding.{id}", reason=reason)
+                alerts.append(Alert(id=id, severity=ERROR, text=text, remedy=self._remedy(remedy)))
+        return alerts
+
+    def _stall_alert(self, now: float) -> Alert | None:
+        """Record the archiver's progress. Returns an alert if it has failed or lagged for too long."""
+        texts, archiver = self._context.text, self._archiver
         behind_s = self._timings.behind_s
         if archiver is not None:
             status, behind_s = archiver.status(), max(behind_s, _SEGMENTS_BEHIND * archiver.segment_s)
@@ -126,25 +142,14 @@ class Backups:
             elif status.works and status.behind_s < behind_s:
                 self._current_at = now - status.behind_s
         failure = self._continuous.failure(min(behind_s, _FAILURE_S))
-        if failure is not None or now - self._current_at >= behind_s:
-            failure = failure or self._continuous.failure()
-            reason = statement_of(problem_text(texts, failure)) if failure else "-"  # the alert has its own remedy
-            text = texts("finding.guard-follow", since=format_local_time(self._current_at), reason=reason)
-            alerts.append(
-                Alert(
-                    id=STALLED,
-                    severity=ERROR,
-                    text=text,
-                    remedy=self._remedy(
-                        remedy_for(failure.id if failure else "", self._context.session.connection.user_name)
-                    ),
-                )
-            )
-        for id, remedy in _REMEDIES.items():
-            if reason := self._failures[id]:
-                text = texts(f"finding.{id}", reason=reason)
-                alerts.append(Alert(id=id, severity=ERROR, text=text, remedy=self._remedy(remedy)))
-        return alerts
+        is_behind = now - self._current_at >= behind_s
+        if failure is None and not is_behind:
+            return None
+        failure = failure or self._continuous.failure()  # even a brief error may explain the lag
+        reason = statement_of(problem_text(texts, failure)) if failure else "-"  # the alert has its own remedy
+        text = texts("finding.guard-follow", since=format_local_time(self._current_at), reason=reason)
+        remedy = remedy_for(failure.id if failure else "", self._context.session.connection.user_name)
+        return Alert(id=STALLED, severity=ERROR, text=text, remedy=self._remedy(remedy))
 
     def forget_failures(self, ids: Iterable[str]) -> None:
         """Raise these alerts only if the next attempt fails too."""
@@ -186,5 +191,5 @@ class Backups:
         settings = self._context.backups
         with suppress(Problem):
             if settings.recipients() and can_test_restores(settings):
-                return any(own.role == Role.ACTIVE and not own.can_test_restores for own in load_guards(settings))
+                return any(guard.role == Role.ACTIVE and not guard.can_test_restores for guard in load_guards(settings))
         return False

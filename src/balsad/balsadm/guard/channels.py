@@ -27,15 +27,18 @@ from balsad.base.go.errors import reason
 
 TIMEOUT_S: Final = 30.0
 VARIABLE: Final = "BALSAD_NOTICE"
+"""The environment variable in which a command gets the message as JSON."""
 _RESPONSE_BYTES_MAX: Final = 65536
 _ERROR_CHARS_MAX: Final = 300
 _SECRET_CHARS_MIN: Final = 4
 _RETRY_AFTER_S_MAX: Final = 3600.0
 _MESSAGE_ERRORS: Final = (400, 413, 422)
+"""The HTTP statuses that refuse one message, rather than all."""
 _TOKEN: Final = re.compile(r".{12,}")
 """A path segment that is too long to be an ordinary word."""
 _URL: Final = re.compile(r"https?://[^\s'\"]+")
 _VALUE: Final = re.compile(r"(?:=|:\s*(?:Bearer |Basic )?)([^\s'\"]+)")
+"""The value in `NAME=VALUE` or in a header such as `Authorization: Bearer VALUE`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +49,9 @@ class Channel:
     webhook: str = ""
     form: str = Format.JSON
     template: str = ""
+    """The JSON body of a request, with placeholders such as `$text`. It replaces the body of `form`."""
     key: str = ""
+    """PagerDuty's routing key, or the signing secret of Feishu or DingTalk."""
 
     @property
     def fingerprint(self) -> str:

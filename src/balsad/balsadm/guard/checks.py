@@ -26,7 +26,10 @@ _TIMEOUT_S: Final = 300.0
 
 
 def run_check(context: Context) -> CheckResult:
-    """`doctor` runs in a child process, which returns its memory and can be killed if a target hangs."""
+    """Run `doctor`, and convert its JSON output to alerts.
+
+    It runs in a child process, whose memory is freed afterwards, and which can be killed if a backup target hangs.
+    """
     now = time.time()
     try:
         report = run_balsadm(context, "guard-look", CONNECTION, "doctor", "--skip-hosts", timeout_s=_TIMEOUT_S)
@@ -41,11 +44,12 @@ def run_check(context: Context) -> CheckResult:
     findings = [
         finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in alerted_as_info
     ]
+    # Only a symptom has the field `cause`.
     causes = [_to_alert(context, finding, findings) for finding in findings if "cause" not in finding]
-    sources = report["result"].get("unread", ())
+    unread_sources = report["result"].get("unread", ())
     # A guard without ssh never reads the other hosts, which must not keep the alerts about its own open.
-    unread = {source["source"] for source in sources} - {RESOURCES}
-    unread_hosts = [source["about"] for source in sources if source["source"] == RESOURCES]
+    unread = {source["source"] for source in unread_sources} - {RESOURCES}
+    unread_hosts = [source["about"] for source in unread_sources if source["source"] == RESOURCES]
     return CheckResult(
         now=now,
         found=causes,
@@ -86,22 +90,23 @@ def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Map
 
 def as_one_outage(result: CheckResult, known: Iterable[Alert]) -> CheckResult:
     """Report an outage under the ID with which it began, so that it stays one alert."""
+    # Those with a remedy come first.
     outages = sorted((alert for alert in result.found if alert.id in OUTAGES), key=lambda alert: not alert.remedy)
     if not outages:
         return result
-    first = next((alert for alert in known if alert.id in OUTAGES), outages[0])
+    original = next((alert for alert in known if alert.id in OUTAGES), outages[0])
     others = [alert for alert in result.found if alert.id not in OUTAGES]
-    return replace(result, found=[replace(outages[0], id=first.id, about=first.about), *others])
+    return replace(result, found=[replace(outages[0], id=original.id, about=original.about), *others])
 
 
 def without_replacement_steps(result: CheckResult) -> CheckResult:
     """Drop the alerts that a member's replacement causes: it is unnamed and unstarted for a while."""
-    alerts = [
-        alert
-        for alert in result.found
-        if alert.id not in with_alerting(Alerting.EXPECTED_OF_REPLACEMENT)
-        and "unstarted" not in (alert.facts.get("reason"), alert.facts.get("state"))
-    ]
+
+    def is_expected(alert: Alert) -> bool:
+        is_unstarted = "unstarted" in (alert.facts.get("reason"), alert.facts.get("state"))
+        return is_unstarted or alert.id in with_alerting(Alerting.EXPECTED_OF_REPLACEMENT)
+
+    alerts = [alert for alert in result.found if not is_expected(alert)]
     return replace(result, found=alerts, unchecked=result.unchecked | {"name-mismatch", "member-down"})
 
 

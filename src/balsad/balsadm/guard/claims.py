@@ -50,8 +50,10 @@ class ClaimStore:
         self._lifetime_s = lifetime_s
 
     def of_others(self, now: float) -> set[Claim]:
+        """Read the claims that the other guards have published recently."""
         claims: set[Claim] = set()
-        for file in {file.guard: file for file in self._files()}.values():
+        newest_by_guard = {file.guard: file for file in self._files()}
+        for file in newest_by_guard.values():
             if file.guard != self._guard and abs(now - file.written) < self._lifetime_s:
                 try:
                     claims |= {Claim(*row) for row in parse_json(read_record(self._target, file.name) or b"")["claims"]}
@@ -60,12 +62,14 @@ class ClaimStore:
         return claims
 
     def publish(self, claims: Collection[Claim], now: float) -> None:
+        """Replace this guard's claims, and remove the files of guards that are long gone."""
         files = self._files()
         own = [file.name for file in files if file.guard == self._guard]
         abandoned = [file.name for file in files if file.guard != self._guard and now - file.written > _ABANDONED_S]
         # Deleting comes first, so that files do not pile up in a target that refuses it. The newest file is kept,
         # so that the claims are never absent.
-        if outdated := [*(own[:-1] if claims else own), *abandoned]:
+        superseded = own[:-1] if claims else own
+        if outdated := [*superseded, *abandoned]:
             self._target.delete(outdated)
         if claims:
             data = json.dumps({"format": FORMAT, "claims": sorted(claims)}).encode()

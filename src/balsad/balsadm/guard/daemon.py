@@ -92,6 +92,7 @@ class Guard:
         second = copy(context)
         second.selects_copy = True  # It is idle until the policy has a second target.
         self._copies = Backups(second, timings, stored.copy_drilled)
+        """The backups in the second target."""
         self._actions = Actions(context, settings.policy, guard, self._notifier.announce, timings)
         self._probe = OutageProbe(context, timings)
         self._stop = threading.Event()
@@ -182,36 +183,40 @@ class Guard:
         return True
 
     def _with_own_alerts(self, result: CheckResult, known: Sequence[Alert]) -> CheckResult:
-        """Add what `doctor` cannot know."""
+        """Add the guard's own alerts, which `doctor` cannot know. `known` are the alerts of earlier checks."""
+        own = self._own_alerts(result)
+        result = _without_outside_view(result, is_stalled=any(alert.id == STALLED for alert in own))
+
+        # Find the own alerts that are only symptoms. A cause that has just ended still counts, because the archiver
+        # needs a moment to catch up.
+        already_sent = [alert for alert in known if alert.told]
+        causes = {alert.id for alert in (*result.found, *own, *already_sent)} | {id for id, _ in result.symptoms}
+        symptoms = {alert.key for alert in own if causes.intersection(_EXPLAINED_BY.get(alert.id, ()))}
+        # A failed attempt is repeated much later. It must not become an alert when its cause ends.
+        unsent_symptoms = symptoms - {alert.key for alert in already_sent}
+        self._backups.forget_failures(id for id, _ in unsent_symptoms)
+        if (STALLED, "") in symptoms:  # No changes are stored, so the cause is more than a warning.
+            found = [replace(alert, severity=ERROR) if alert.id in _NO_BACKUPS else alert for alert in result.found]
+            result = replace(result, found=found)
+
+        own_causes = [alert for alert in own if alert.key not in symptoms]
+        # Of two alerts with one key, the own one wins: its error says more about the second target than `doctor`.
+        alerts = {alert.key: alert for alert in (*result.found, *own_causes)}
+        return replace(result, found=list(alerts.values()), symptoms=result.symptoms | symptoms)
+
+    def _own_alerts(self, result: CheckResult) -> list[Alert]:
+        """Collect the alerts about this guard's backups, actions, recovery sheet and configuration."""
         own = [*self._backups.alerts(result.now), *self._copies.alerts(result.now)]
         own += [*self._actions.failures, *self._actions.obstacles, *self._refresh_sheet()]
         if (error := self._config.error) is not None:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
-            own.append(
-                Alert(
-                    id="guard-config",
-                    about=socket.gethostname(),
-                    text=text,
-                    remedy=self._context.session.for_any_machine(balsadm("guard status")),
-                )
-            )
-        if any(alert.key == (OUTDATED, socket.gethostname()) for alert in result.found):
-            own = [alert for alert in own if alert.id not in (STALLED, COPY_FAILING)]  # It stands by on purpose.
-        result = _without_outside_view(result, is_stalled=any(alert.id == STALLED for alert in own))
-        # A cause that has just ended still counts: the archiver needs a moment to catch up.
-        causes = {alert.id for alert in (*result.found, *own)} | {alert.id for alert in known if alert.told}
-        causes |= {id for id, _ in result.symptoms}
-        symptoms = {alert.key for alert in own if causes.intersection(_EXPLAINED_BY.get(alert.id, ()))}
-        # A failed attempt is repeated much later. It must not become an alert when its cause ends.
-        self._backups.forget_failures(id for id, _ in symptoms - {alert.key for alert in known if alert.told})
-        if (STALLED, "") in symptoms:  # No changes are stored, so the cause is more than a warning.
-            found = [replace(one, severity=ERROR) if one.id in _NO_BACKUPS else one for one in result.found]
-            result = replace(result, found=found)
-        own_alerts = [alert for alert in own if alert.key not in symptoms]
-        # About the second target, this guard's own error says more than the warning of `doctor`.
-        alerts = {alert.key: alert for alert in (*result.found, *own_alerts)}
-        return replace(result, found=list(alerts.values()), symptoms=result.symptoms | symptoms)
+            remedy = self._context.session.for_any_machine(balsadm("guard status"))
+            own.append(Alert(id="guard-config", about=socket.gethostname(), text=text, remedy=remedy))
+        has_outdated_policy = any(alert.key == (OUTDATED, socket.gethostname()) for alert in result.found)
+        if has_outdated_policy:  # The archivers then stand by on purpose.
+            return [alert for alert in own if alert.id not in (STALLED, COPY_FAILING)]
+        return own
 
     def _refresh_sheet(self) -> list[Alert]:
         """Rewrite a stale recovery sheet. Returns an alert only if that fails."""
@@ -281,7 +286,8 @@ def _without_outside_view(result: CheckResult, *, is_stalled: bool) -> CheckResu
         keys |= {alert.key for alert in result.found if alert.id == "changes-behind"}
         keys.add(("guard-failing", socket.gethostname()))
     keys &= {alert.key for alert in result.found}
-    return replace(result, found=[own for own in result.found if own.key not in keys], symptoms=result.symptoms | keys)
+    remaining = [alert for alert in result.found if alert.key not in keys]
+    return replace(result, found=remaining, symptoms=result.symptoms | keys)
 
 
 def _archiver_settings(connection: Connection) -> tuple[Connection, dict[str, object]]:

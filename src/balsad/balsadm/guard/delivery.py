@@ -28,7 +28,9 @@ _RETRY_S_MIN: Final = 1.0
 class _Pending:
     message: Message
     attempts: int = 0
+    """How often sending it has failed."""
     not_before: float = 0.0
+    """The monotonic time of its next attempt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +54,7 @@ class _Lane:
 
     def next_message(self) -> tuple[_Pending | None, float]:
         """The message to send next, and the earliest time for it."""
-        heads: dict[str, _Pending] = {}
+        heads: dict[str, _Pending] = {}  # the oldest message of each incident
         for pending in self.pending:
             heads.setdefault(pending.message["incident"], pending)
         head = min(heads.values(), key=lambda pending: pending.not_before, default=None)
@@ -141,6 +143,7 @@ class DeliveryQueue:
         return None
 
     def _finish(self, lane: _Lane, pending: _Pending, error: DeliveryError | None) -> None:
+        """Remove a message that was delivered. After an `error`, schedule its retry with exponential backoff."""
         with self._changed:
             if lane.is_closed:
                 return

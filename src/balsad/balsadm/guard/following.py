@@ -19,6 +19,7 @@ _INTERVAL_S_MAX: Final = 30.0
 
 
 def keep_following(context: Context, probe: OutageProbe, stop: threading.Event) -> None:
+    """Search for the cluster whenever the probe has not found it. Returns after `stop` is set."""
     interval_s = _INTERVAL_S
     while not stop.wait(interval_s):
         if probe.misses_cluster:

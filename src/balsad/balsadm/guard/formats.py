@@ -66,6 +66,7 @@ _TEXT_BYTES_MAX: Final = 3000
 """JSON escapes a byte with at most six, so the body stays below 20,000 bytes."""
 _WECOM_BYTES_MAX: Final = 2048
 _SUMMARY_BYTES_MAX: Final = 1024
+_ERROR_LENGTH_MAX: Final = 200
 _ERROR_FIELDS: Final[Mapping[str, str]] = {Format.FEISHU: "code", Format.DINGTALK: "errcode", Format.WECOM: "errcode"}
 _MENTION: Final = re.compile(r"<(?=at\b|@)")
 
@@ -140,7 +141,7 @@ def _truncate(text: str, bytes_max: int) -> str:
 
 
 def signature_fields(format: str, key: str, now: float) -> dict[str, str]:
-    """Feishu expects its signature in the body."""
+    """Return the signature as fields of the body, where Feishu expects it. Other services get none."""
     if format != Format.FEISHU or not key:
         return {}
     timestamp = str(int(now))
@@ -148,7 +149,7 @@ def signature_fields(format: str, key: str, now: float) -> dict[str, str]:
 
 
 def signed_url(format: str, url: str, *, key: str = "", now: float = 0.0) -> str:
-    """DingTalk expects its signature in the URL."""
+    """Add the signature to the URL, where DingTalk expects it. Other services' URLs stay as they are."""
     if format != Format.DINGTALK or not key:
         return url
     timestamp = str(int(now * 1000))
@@ -178,7 +179,9 @@ def error_in_response(format: str, body: bytes, url: str = "") -> str:
     except ValueError:
         response = None
     if not isinstance(response, dict):
-        return (body[:200].decode(errors="replace") or "empty response") if format in _ERROR_FIELDS else ""
+        if format not in _ERROR_FIELDS:  # the service need not respond with JSON
+            return ""
+        return body[:_ERROR_LENGTH_MAX].decode(errors="replace") or "empty response"
     if format in _ERROR_FIELDS:
         code = response.get(_ERROR_FIELDS[format], response.get("StatusCode"))  # older Feishu bots send the latter
     else:
@@ -187,4 +190,4 @@ def error_in_response(format: str, body: bytes, url: str = "") -> str:
     if code in (0, "0"):
         return ""
     descriptions = (response.get(name) for name in ("errmsg", "msg", "error", "description"))
-    return str(next(filter(None, descriptions), response))[:200]
+    return str(next(filter(None, descriptions), response))[:_ERROR_LENGTH_MAX]

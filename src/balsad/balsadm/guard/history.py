@@ -166,12 +166,15 @@ def observe(history: History, facts: ClusterView, now: float, timings: Timings) 
     """The history after one more observation. After a gap in the observations, all durations begin again."""
     recent = history if 0 <= now - history.looked <= timings.gap_s else History()
     slow_leader = facts.slow_leader
-    fast_since = now if slow_leader else recent.fast_since or now
+    if slow_leader or not recent.fast_since:
+        fast_since = now
+    else:
+        fast_since = recent.fast_since
+
+    # A member that does not respond keeps its last known version.
     known = history.versions
     versions = {member.id: member.version or known.get(member.id, "") for member in facts.members}
-    has_changed = bool(known) and (
-        set(known) != set(versions) or any(known[id] not in ("", version) for id, version in versions.items())
-    )
+    has_changed = bool(known) and _have_members_changed(known, versions)
     return History(
         looked=now,
         lost={member.id: recent.lost.get(member.id, now) for member in facts.members if _is_lost(member)},
@@ -184,6 +187,13 @@ def observe(history: History, facts: ClusterView, now: float, timings: Timings) 
     )
 
 
+def _have_members_changed(known: Mapping[str, str], versions: Mapping[str, str]) -> bool:
+    """Whether a member was added, removed or upgraded. Both map member IDs to versions, which are empty if unknown."""
+    if set(known) != set(versions):
+        return True
+    return any(known[member_id] not in ("", version) for member_id, version in versions.items())
+
+
 def _is_lost(member: Member) -> bool:
     is_down = not member.responds and not member.is_foreign and not member.may_be_running
     return member.is_started and (is_down or member.is_corrupt)
@@ -194,6 +204,7 @@ def _with_revision(
 ) -> tuple[tuple[float, int], ...]:
     """Keep the samples of twice `keep_s`, and drop those from before a restore or a clock step."""
     samples = tuple((at, seen) for at, seen in samples if now - 2 * keep_s <= at <= now and seen <= revision)
-    if revision and (not samples or now - samples[-1][0] >= keep_s / _REVISION_SAMPLES):
+    is_sample_due = not samples or now - samples[-1][0] >= keep_s / _REVISION_SAMPLES
+    if revision and is_sample_due:
         return (*samples, (now, revision))
     return samples

@@ -111,11 +111,14 @@ class Window:
             return  # the window expired, so there is nothing to close
 
     def _ending_at(self, end: float) -> Maintenance:
+        """Return the window with every planned restart and outage cut off at this time."""
         state = self._state
         members = {name: min(until, end) for name, until in state.members.items()}
         return replace(state, members=members, outage_until=min(state.outage_until, end))
 
     def _write(self, state: Maintenance) -> None:
+        """Append the window to the action log. Raises GuardBusyError. Any other failure ends the attempts."""
+
         def make_entry(journal: LogState) -> Entry:
             self._refuse_if_busy(journal)
             return Entry(event=Event.PAUSE, at=time.time(), by=state.owner, until=state.until, maintenance=state)
@@ -149,16 +152,18 @@ class Window:
         action = log.read().open
         if action is None or action.host != socket.gethostname():
             return log
-        return None if self._state.operation == _OPERATIONS.get(action.action, action.action) else log
+        is_this_command = self._state.operation == _OPERATIONS.get(action.action, action.action)
+        return None if is_this_command else log
 
     def _refuse_if_busy(self, journal: LogState) -> None:
         texts, action, other = self._context.text, journal.open, journal.maintenance
         if action is not None and _is_recent(action.at):
             raise GuardBusyError(action_text(texts, action), action.host)
-        # A window that was closed ends before it was written, however far this machine's clock is behind.
-        if other is None or other.owner in self._owners or other.until <= max(time.time(), other.written):
+        if other is None or other.owner in self._owners:
             return
-        if _is_recent(other.written):
+        # A window that was closed ends before it was written, however far this machine's clock is behind.
+        has_ended = other.until <= max(time.time(), other.written)
+        if not has_ended and _is_recent(other.written):
             activity = texts("guard.window", operation=other.operation, time=format_local_time(other.until))
             raise GuardBusyError(activity, other.owner.partition(":")[0])
 

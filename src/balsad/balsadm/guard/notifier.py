@@ -69,24 +69,24 @@ class Notifier:
         self.tracker.set_channels([LOG, *channels])
         due = self.tracker.record_check(replace(result, found=[*result.found, *self._channel_alerts()]))
         # A channel that is back would only learn that it was down.
-        due = [item for item in due if item.alert.key != (_CHANNEL_ALERT, item.channel)]
-        if any(not item.is_resolved for item in due):
+        due = [notification for notification in due if notification.alert.key != (_CHANNEL_ALERT, notification.channel)]
+        if any(not notification.is_resolved for notification in due):
             due = self._target_call(lambda: self._without_redundant(due, channels), default=due)
-        for item in due:
-            if item.channel == LOG:
-                self._log.line(notification_text(self._context, item, with_sender=False))
-        self._queue.add(self._messages([item for item in due if item.channel != LOG], channels))
-        for item in due:
-            self.tracker.delivered(item)
+        for notification in due:
+            if notification.channel == LOG:
+                self._log.line(notification_text(self._context, notification, with_sender=False))
+        self._queue.add(self._messages([notification for notification in due if notification.channel != LOG], channels))
+        for notification in due:
+            self.tracker.delivered(notification)
         claims = self._claims(channels)
         if claims or self._has_claims:
             self._target_call(lambda: self._publish(claims), default=None)
 
     def _messages(self, notifications: Sequence[Notification], channels: Mapping[str, Channel]) -> list[QueuedMessage]:
         return [
-            QueuedMessage(channel=item.channel, message=message)
-            for item in notifications
-            for message in messages_for(channels[item.channel].form, message_of(self._context, item))
+            QueuedMessage(channel=notification.channel, message=message)
+            for notification in notifications
+            for message in messages_for(channels[notification.channel].form, message_of(self._context, notification))
         ]
 
     # ---- failing channels
@@ -105,7 +105,10 @@ class Notifier:
 
     def heartbeat(self, url: str) -> None:
         """Call the dead man's switch, unless every channel is failing: then it is the only way to raise an alarm."""
-        if not url or (self._channels and self._channels.keys() <= self._long_outages().keys()):
+        if not url:
+            return
+        are_all_failing = self._channels and self._channels.keys() <= self._long_outages().keys()
+        if are_all_failing:
             return
 
         def call() -> None:
@@ -140,6 +143,7 @@ class Notifier:
         return [item for item in due if not is_claimed(item)]
 
     def _claims(self, channels: Mapping[str, Channel]) -> set[Claim]:
+        """Return this guard's claims: each open alert, for each working channel that was notified of it."""
         working = channels.keys() - self._queue.outages().keys()
         return {
             Claim(channels[name].fingerprint, *alert.key, ERROR if name in alert.sent_as_error else "warning")

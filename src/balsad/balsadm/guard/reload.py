@@ -49,9 +49,12 @@ class ConfigWatcher:
             return None
         paths = [*config.paths(self.environ), *filter(None, [connection.cluster.text("password-file")])]
         contents = [_read(path) for path in paths]
-        is_stable, self._last_read = contents == self._last_read, contents
-        # An editor may be halfway through writing. An invalid file is retried, as a file that it names may appear.
-        if not is_stable or (contents == self._applied and self.error is None):
+        is_stable = contents == self._last_read
+        self._last_read = contents
+        if not is_stable:  # an editor may be halfway through writing
+            return None
+        # An invalid file is tried again although it is unchanged, because a file that it names may have appeared.
+        if contents == self._applied and self.error is None:
             return None
         try:
             configuration = self._load(connection)
@@ -72,7 +75,7 @@ class ConfigWatcher:
             self._copy = None
 
     def _use_real_file(self) -> None:
-        """The copy stays until `close`: a child process that has just been started has yet to read it."""
+        """Point the child processes to the cluster file. The copy stays until `close`: one may not have read it yet."""
         if not self._is_copy_in_use:
             return
         self._is_copy_in_use = False
@@ -82,6 +85,7 @@ class ConfigWatcher:
             del os.environ["BALSAD_CONFIG"]
 
     def _load(self, current: Connection) -> Configuration:
+        """Read and validate the cluster file, without changing the running configuration. Raises Problem."""
         assert current.cluster is not None
         context = self._context
         candidate = Context(context.command, context.output.console, context.text, context.name)
@@ -99,6 +103,7 @@ class ConfigWatcher:
         return Configuration(replace(connection, is_named=current.is_named), settings)
 
     def _use_copy(self, cluster: config.KnownCluster) -> None:
+        """Write the last valid settings to a private file, and point the child processes to it."""
         if self._is_copy_in_use:
             return
         path = os.path.join(state_dir(os.environ, "guard", "last-valid"), f"{cluster.name.replace(os.sep, '_')}.toml")

@@ -35,6 +35,7 @@ LEADER: Final = "leader"
 
 FREE_BYTES_MIN: Final = 256 << 20
 FREE_SHARE_MIN: Final = 0.4
+"""A database is defragmented once its free space exceeds both this share and `FREE_BYTES_MIN`."""
 REVISIONS_MIN: Final = 1000
 """Fewer are not worth a compaction."""
 Hours = tuple[tuple[int, int], ...]
@@ -101,7 +102,7 @@ class Rule:
 def parse_hours(text: str) -> Hours:
     """`always`, or comma-separated ranges such as `23:00-05:00`. Raises ValueError."""
     if text.strip() == "always":
-        return ((0, 1440),)
+        return ((0, 24 * 60),)
     ranges = []
     for part in text.split(","):
         begin, _, end = part.partition("-")
@@ -116,7 +117,13 @@ def is_within(hours: Hours, now: float) -> bool:
     """Whether a time is in any of the ranges. One that ends before it begins spans midnight."""
     at = datetime.fromtimestamp(now)
     minute = 60 * at.hour + at.minute
-    return any(first <= minute < last if first < last else minute >= first or minute < last for first, last in hours)
+
+    def contains(first: int, last: int) -> bool:
+        if first < last:
+            return first <= minute < last
+        return minute >= first or minute < last
+
+    return any(contains(first, last) for first, last in hours)
 
 
 def decide(
@@ -216,7 +223,9 @@ def _find_lost_members(inputs: RuleInputs) -> list[Decision]:
         elif not voter.responds and voter.may_be_running:
             need = Reason("silent", {"member": voter.name})
             decisions.append(Decision(action=MEMBER, about=voter.name, need=need, wait=Reason("connected")))
-    return sorted(decisions, key=lambda decision: not decision.is_due) or [Decision(action=MEMBER)]
+    if not decisions:
+        return [Decision(action=MEMBER)]
+    return sorted(decisions, key=lambda decision: not decision.is_due)  # the due ones first
 
 
 def _member_blockers(inputs: RuleInputs, name: str) -> Iterator[Reason]:
