@@ -148,10 +148,13 @@ class FileState:
         # A compaction may temporarily leave rows that are no longer readable. Only the last is, if it is a put.
         compacted_count = sum(1 for row in rows if int.from_bytes(row[:8], "big") <= self.compacted)
         if compacted_count:
-            rows = rows[compacted_count if len(rows[compacted_count - 1]) > _REVISION_BYTES else compacted_count - 1 :]
+            is_last_deletion = len(rows[compacted_count - 1]) > _REVISION_BYTES
+            first_readable = compacted_count if is_last_deletion else compacted_count - 1
+            rows = rows[first_readable:]
+        newest_first = rows[: -limit - 1 : -1]
         return [
             Version(int.from_bytes(row[:8], "big"), None if len(row) > _REVISION_BYTES else self._read(row))
-            for row in rows[: -limit - 1 : -1]
+            for row in newest_first
         ]
 
     async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
@@ -181,20 +184,20 @@ class FileState:
             if needle not in rows:
                 continue
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
-                value = at + key_size
+                value_start = at + key_size
                 if not value_size:  # the row with which a restore has raised the revision
-                    at = value
+                    at = value_start
                     continue
-                size = rows[value + 1]
-                start = value + 2
-                if size > 127:  # a varint of more than one byte
-                    size, start = read_uvarint(rows, value + 1)
-                if rows.startswith(prefix, start) and size >= len(prefix):
-                    row = rows[at:value]
+                key_length = rows[value_start + 1]
+                key_start = value_start + 2
+                if key_length > 127:  # a varint of more than one byte
+                    key_length, key_start = read_uvarint(rows, value_start + 1)
+                if rows.startswith(prefix, key_start) and key_length >= len(prefix):
+                    row = rows[at:value_start]
                     if row >= after:
                         return
-                    yield rows[start : start + size], row
-                at = value + value_size
+                    yield rows[key_start : key_start + key_length], row
+                at = value_start + value_size
 
 
 @contextmanager

@@ -83,7 +83,8 @@ class LiveState:
             page = await get_page(self._client, first, end, len(keys), revision=self.revision, timeout_s=CALL_S)
         except PermissionDeniedError:
             return {}, list(keys)  # a user may be permitted to read only some of those between
-        wanted, reached = set(keys), page.kvs[-1].key if page.more else end
+        wanted = set(keys)
+        reached = page.kvs[-1].key if page.more else end
         return {kv.key: kv for kv in page.kvs if kv.key in wanted}, [key for key in keys if key > reached]
 
     async def _gets(self, wanted: Sequence[tuple[bytes, int]], *, keys_only: bool = False) -> list[RangeResponse]:
@@ -120,7 +121,7 @@ class LiveState:
     async def history(self, key: bytes, limit: int) -> list[Version]:
         versions: list[Version] = []
         oldest_readable = 0
-        before = self.revision
+        before = self.revision  # the next revision to read, going back in time
         while len(versions) < limit:
             kv = await self._get(key, before)
             if kv is not None:
@@ -179,7 +180,7 @@ class LiveState:
 
         It counts the keys at many revisions, and then bisects wherever the count has fallen.
         """
-        start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
+        start, end = (prefix, prefix_end(prefix)) if prefix else (b"\0", b"\0")
         present = await self._client.kv.get(start, end, limit=1, revision=self.revision, keys_only=True, timeout=CALL_S)
         counts: dict[int, int] = {}
 
@@ -190,9 +191,13 @@ class LiveState:
             return counts[revision]
 
         async def first_below(bound: int, low: int, high: int) -> int:
+            """Bisect for a revision after `low` at which the count falls below `bound`."""
             while high - low > 1:
                 middle = (low + high) // 2
-                low, high = (low, middle) if await count(middle) < bound else (middle, high)
+                if await count(middle) < bound:
+                    high = middle
+                else:
+                    low = middle
             return high
 
         # Each count goes through all keys of the prefix, so a larger prefix is probed at fewer revisions.
@@ -218,7 +223,9 @@ def _coarse_to_fine(first: int, last: int) -> list[int]:
     """The revisions of `_probe_revisions`, in an order in which any number of the first ones cover the whole range."""
     near, spread = _near_revisions(first, last), _spread_revisions(first, last)
     ordered = [first, last]
-    for power in range(PROBES.bit_length(), -1, -1):
+    for power in range(
+        PROBES.bit_length(), -1, -1
+    ):  # each pass halves the stride; `near` is short, so it is soon complete
         ordered += near[:: 1 << max(0, power - 7)] + spread[:: 1 << power]
     return list(dict.fromkeys(ordered))
 
@@ -231,10 +238,12 @@ def _probe_revisions(first: int, last: int) -> list[int]:
 
 
 def _near_revisions(first: int, last: int) -> list[int]:
+    """`last`, and those 1, 3, 7, 15, ... revisions before it."""
     return [last - (1 << power) + 1 for power in range((last - first + 1).bit_length())]
 
 
 def _spread_revisions(first: int, last: int) -> list[int]:
+    """Evenly spaced revisions, about `PROBES` or all, from `last` downwards."""
     return list(range(last, first, -max(1, (last - first) // PROBES)))
 
 

@@ -57,9 +57,9 @@ class AuditFilter:
     @classmethod
     def asked(cls, name: bytes = b"", *, since: str = "", until: str = "", **others: Any) -> AuditFilter:
         """A filter from user input: `app/` means all keys below it, `2h` and `15:00` are times. Raises Problem."""
-        below = bool(name) and is_prefix(name)
-        others["prefix"] = others.get("prefix") or (name if below else b"")
-        return cls(key=b"" if below else name, since=_moment(since), until=_moment(until), **others)
+        names_prefix = bool(name) and is_prefix(name)
+        others["prefix"] = others.get("prefix") or (name if names_prefix else b"")
+        return cls(key=b"" if names_prefix else name, since=_moment(since), until=_moment(until), **others)
 
     def fits(self, entry: Entry) -> bool:
         """Whether an entry matches. One that reports lost entries matches anything within the range of times."""
@@ -127,15 +127,20 @@ def calls(entry: Entry) -> list[str]:
 def changed(entry: Entry) -> list[Entry]:
     """The parts that have the keys: the entry itself, or of a txn its writes; its reads if it wrote nothing."""
     operations: list[Entry] = entry.get("operations", [])
-    return [operation for operation in operations if operation["call"] != "Range"] or operations or [entry]
+    writes = [operation for operation in operations if operation["call"] != "Range"]
+    return writes or operations or [entry]
 
 
 def ranges(entry: Entry) -> Iterator[tuple[bytes, bytes]]:
-    """The keys as first and end; those in conditions and in the branch that was not taken are not among them."""
+    """The key ranges of an entry, each as its first key and its exclusive end.
+
+    The keys in a transaction's conditions, and in the branch that was not taken, are left out.
+    """
     for operation in changed(entry):
         if "key" in operation:
             key = bytes_of(operation["key"])
-            yield key, _end(bytes_of(operation["range_end"])) if "range_end" in operation else key + b"\0"
+            end = _end(bytes_of(operation["range_end"])) if "range_end" in operation else key + b"\0"
+            yield key, end
     for key in entry.get("keys", ()):
         yield bytes_of(key), bytes_of(key) + b"\0"
 
@@ -148,18 +153,19 @@ def bytes_of(value: object) -> bytes:
 def files_of(path: str) -> list[Path]:
     """A log's files, the newest first. Raises OSError when there is none."""
     current = Path(path)
-    rotated = [
-        found
-        for found in current.parent.glob(f"{_escaped(current.stem)}-*")
-        if _ROTATED.search(found.name.removesuffix(".gz").removesuffix(current.suffix))
-        and found.name.removesuffix(".gz").endswith(current.suffix)
-    ]
+
+    def is_rotated(file: Path) -> bool:
+        name = file.name.removesuffix(".gz")
+        return name.endswith(current.suffix) and _ROTATED.search(name.removesuffix(current.suffix)) is not None
+
+    rotated = list(filter(is_rotated, current.parent.glob(f"{_escaped(current.stem)}-*")))
     # A file exists twice while it is being compressed.
-    names = {found.name for found in rotated}
-    rotated = [found for found in rotated if found.suffix != ".gz" or found.name.removesuffix(".gz") not in names]
+    names = {file.name for file in rotated}
+    rotated = [file for file in rotated if file.suffix != ".gz" or file.name.removesuffix(".gz") not in names]
     if not current.exists() and not rotated:
         current.stat()  # raises the OSError
-    return [*([current] if current.exists() else []), *sorted(rotated, key=lambda found: found.name, reverse=True)]
+    rotated.sort(key=lambda file: file.name, reverse=True)
+    return [current, *rotated] if current.exists() else rotated
 
 
 def _escaped(text: str) -> str:

@@ -288,6 +288,8 @@ def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: I
     Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
     like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
     """
+    # At a *disagreeing* revision, each side has created a key that the other has not. An *agreeing* one has an
+    # identical entry. Before the first disagreement, the last identical entry counts.
     disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
     undisputed = min(limit, min(disagreeing, default=limit))
     common, agreeing = None, set()
@@ -300,6 +302,7 @@ def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: I
         elif common is None or revision > common:
             common = revision
 
+    # From there on, take the revision up to which agreements outnumber disagreements the most.
     balance = best_balance = 0
     for revision in sorted(agreeing | disagreeing):
         if revision > limit:

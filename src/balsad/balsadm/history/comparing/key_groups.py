@@ -46,7 +46,8 @@ class KeyTally:
 
 def _kubectl_name(prefix: str) -> str:
     directory = prefix.removeprefix(f"{ROOT}/")
-    return kind_name(directory.rstrip("/")) if directory not in ("", prefix) else prefix
+    is_below_root = directory not in ("", prefix)
+    return kind_name(directory.rstrip("/")) if is_below_root else prefix
 
 
 def group_keys(keys: Iterable[bytes]) -> list[tuple[str, int]]:

@@ -58,11 +58,15 @@ def plan_merge(
     deleted_since: Container[bytes] = (),
     terminating: Container[bytes] = (),
 ) -> MergePlan:
-    """`deleted_since` has the cluster's recorded deletions, and `terminating` the copy's objects that were going."""
+    """Decide for each key below `prefix` whether the merge writes it, and why not.
+
+    `deleted_since` has the cluster's recorded deletions, and `terminating` the objects that the copy was deleting.
+    """
 
     def selected(keys: Iterable[bytes]) -> list[bytes]:
         return [key for key in keys if key.startswith(prefix)]
 
+    # The comparison's conflicts are never written. One is certain only if the cluster's version cannot be shared.
     conflicts, undecided, deletions = [], [], selected(comparison.theirs.deleted)
     for key in selected(comparison.conflicts):
         current = cluster.entry(key)
@@ -73,6 +77,7 @@ def plan_merge(
         else:
             deletions.append(key)
 
+    # The copy's own keys are written, apart from the exceptions above.
     leased = set(selected(comparison.theirs.leased))
     own = [key for key in selected(comparison.theirs.own) if key not in leased]
     existing = {key: cluster.entries[key] for key in own if key in cluster.entries}
@@ -91,6 +96,7 @@ def plan_merge(
         else:
             undecided.append(key)
 
+    # An object is left out if its namespace or its definition is.
     def stays_missing(key: bytes) -> bool:
         return key in copy.entries and key not in cluster.entries and key not in guards
 

@@ -69,6 +69,7 @@ def describe_objects(root: str, absent: set[bytes], rewritten: Iterable[bytes]) 
 
     def users_objects(keys: Iterable[bytes]) -> list[str]:
         chosen = [key for key in keys if layout.directory(key) is not None and not layout.is_maintained(key)]
+        # Namespaces and workloads come first, and the objects of kube-system after the others.
         chosen.sort(key=lambda key: (layout.directory(key) not in _NAMED_FIRST, b"/kube-system/" in key, key))
         return [key.decode(errors="replace") for key in chosen]
 

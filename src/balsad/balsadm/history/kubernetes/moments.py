@@ -48,7 +48,8 @@ async def revisions_at(client: Client, at: datetime, root: str) -> tuple[int, in
     if written is None or renewal.mod_revision < first:
         return 0, 0
     is_close = (at - written).total_seconds() * 1000 <= TIME_TOLERANCE_MS
-    return renewal.mod_revision, renewal.mod_revision if is_close else last
+    highest = renewal.mod_revision if is_close else last
+    return renewal.mod_revision, highest
 
 
 async def is_unchanged(client: Client, prefix: bytes, first: int, last: int) -> bool:

@@ -87,7 +87,9 @@ class ClaimIndex:
             for claim in await self._state.keys(prefix):
                 namespace, name = self._layout.place(claim)
                 *words, ordinal = name.split("-")
-                for cut in range(1, len(words)) if ordinal.isdecimal() else ():
+                if not ordinal.isdecimal():
+                    continue
+                for cut in range(1, len(words)):  # both names may have dashes, so each split is possible
                     owner = self._layout.related_key(claim, STATEFULSETS, namespace, "-".join(words[cut:]))
                     self._claims.setdefault(owner, []).append(("-".join(words[:cut]), claim))
             self._roots.add(prefix)
@@ -288,11 +290,10 @@ class ObjectPlanner:
             links = await self._live_links(dependent)
             for owner in links.owners if links else ():
                 for other in await self._possible_keys(dependent, owner):
-                    if (
-                        other not in uids
-                        and (owner_links := await self._live_links(other))
-                        and owner_links.uid == owner.uid
-                    ):
+                    if other in uids:
+                        continue
+                    owner_links = await self._live_links(other)
+                    if owner_links and owner_links.uid == owner.uid:
                         uids[other] = owner.uid
                         pending.append(other)
         return uids

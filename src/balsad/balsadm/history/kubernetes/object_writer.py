@@ -118,14 +118,16 @@ class ObjectWriter:
         return links is None or (not links.is_terminating and self._objects[kv.key].uid in (None, links.uid))
 
     def _must_be_seen(self, key: bytes, owners: set[bytes]) -> bool:
+        """Whether the controllers must see an object before the next round. `owners` are the keys that own others."""
         obj = self._objects[key]
         may_have_hidden_owner = not obj.is_readable and obj.directory != "secrets"
         return obj.directory == DEFINITIONS or may_have_hidden_owner or (obj.has_owner and key in owners)
 
     async def _write_family(self, steps: Sequence[KeyWrite]) -> None:
+        """Write a family in one transaction. If that fails, retry without the changed objects, or else one by one."""
         while steps := self._without_stranded(steps):
-            deep = {step.key for step in steps if self._has_owned_owner(step.key, steps)}
-            if await self._commit(steps, detached=deep):
+            with_owned_owner = {step.key for step in steps if self._has_owned_owner(step.key, steps)}
+            if await self._commit(steps, detached=with_owned_owner):
                 return
             if not await self._skip_changed(steps):
                 await self._write_one_by_one(steps)
@@ -152,6 +154,7 @@ class ObjectWriter:
         return sorted(dependents_first, key=lambda step: _Turn.of(self._objects[step.key]))
 
     async def _commit(self, steps: Sequence[KeyWrite], *, detached: set[bytes]) -> bool:
+        """Try one transaction. The objects in `detached` get their owner references later, from `_attach`."""
         ownerless = detached.union(step.key for step in steps if step.key in self._orphans)
         writes = [step.with_value(without_owners(step.value)) if step.key in ownerless else step for step in steps]
         guards = [compare(key, "create_revision", "=", revision) for key, revision in self._live_needs(steps).items()]

@@ -60,8 +60,9 @@ _VERSION: Final = re.compile(r"^v\d+(?:(?:alpha|beta)\d+)?(?:\.|$)")
 
 @dataclass(frozen=True, slots=True)
 class Object:
-    """The location of an object. `kind` is the directory's name if its values are encrypted; `group` is "" if no key
-    names it.
+    """The location of an object.
+
+    `kind` is the directory's name if its values are encrypted. `group` is empty if the key does not name it.
     """
 
     key: bytes
@@ -74,11 +75,12 @@ class Object:
 def directory_of(key: str, root: str = ROOT) -> tuple[str, str, str]:
     """Split a key into directory, namespace and name. The name is empty if the key is not an object."""
     parts = key.removeprefix(root.rstrip("/") + "/").split("/")
-    count = 2 if "." in parts[0] or parts[0] == "services" else 1
-    directory, rest = "/".join(parts[:count]), parts[count:]
+    directory_parts = 2 if "." in parts[0] or parts[0] == "services" else 1
+    directory, rest = "/".join(parts[:directory_parts]), parts[directory_parts:]
     if not 1 <= len(rest) <= 2:
         return directory, "", ""
-    return directory, rest[0] if len(rest) == 2 else "", rest[-1]
+    namespace = rest[0] if len(rest) == 2 else ""
+    return directory, namespace, rest[-1]
 
 
 def is_being_deleted(value: bytes) -> bool:
@@ -120,16 +122,16 @@ async def _objects(state: State, root: str, keys: Iterable[bytes], kind: str = "
         if name:
             directories.setdefault(directory, []).append(key)
     samples = await state.load([directory_keys[0] for directory_keys in directories.values()])
-    out: list[Object] = []
+    located: list[Object] = []
     for directory, directory_keys in directories.items():
         stored_kind = kind_of(samples.get(directory_keys[0]), directory)
         if kind and not is_kind(kind, stored_kind, directory):
             continue
         group = directory.partition("/")[0] if "." in directory else ""
         for key in directory_keys:
-            _, space, name = directory_of(key.decode(errors="replace"), root)
-            out.append(Object(key, stored_kind, sys.intern(space), name, group))
-    return out
+            _, namespace, name = directory_of(key.decode(errors="replace"), root)
+            located.append(Object(key, stored_kind, sys.intern(namespace), name, group))
+    return located
 
 
 _SPECIAL: Final = {
@@ -147,9 +149,9 @@ _SPECIAL: Final = {
 
 def likely_directory(wanted: str) -> str:
     """The directory of a kind, if its name says so: it is one of Kubernetes' own, or NAME.GROUP; else ""."""
-    own = next((kind for _, kind in _own_kinds() if is_kind(wanted, kind, kind)), "").lower()
-    if own:
-        return _SPECIAL.get(own) or _plural(own)
+    built_in = next((kind for _, kind in _own_kinds() if is_kind(wanted, kind, kind)), "").lower()
+    if built_in:
+        return _SPECIAL.get(built_in) or _plural(built_in)
     name, _, rest = wanted.lower().partition(".")
     group = _VERSION.sub("", rest)
     return f"{group}/{_plural(_singular(name))}" if "." in group else ""
@@ -177,7 +179,8 @@ def _singular(wanted: str) -> str:
         return name[:-3] + "y"
     if name.endswith(("sses", "xes", "ches")):
         return name[:-2]
-    return name[:-1] if name.endswith("s") and not name.endswith("ss") and name != "endpoints" else name
+    is_plural = name.endswith("s") and not name.endswith("ss") and name != "endpoints"
+    return name[:-1] if is_plural else name
 
 
 def _forms(singular: str) -> tuple[str, ...]:
@@ -201,8 +204,10 @@ def is_kind(wanted: str, kind: str, directory: str) -> bool:
     if not rest:
         return True
     group = _VERSION.sub("", rest).rstrip(".")
+    if before and "." in before[0]:  # the directory names the group
+        return group == before[0]
     # The keys of built-in Kubernetes kinds usually omit the group.
-    return group == before[0] if before and "." in before[0] else group in _own_groups(name)
+    return group in _own_groups(name)
 
 
 def _own_groups(name: str) -> set[str]:

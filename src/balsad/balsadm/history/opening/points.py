@@ -130,16 +130,17 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         state.time_s = time_s
         return state
 
-    def read(source: BackupSource, own: Request) -> State:
+    def read(source: BackupSource, target_request: Request) -> State:
         nonlocal is_resolved
         source.readable_key = readable_key
-        point, is_resolved = _resolve_time(source, own, at), True
+        point = _resolve_time(source, target_request, at)
+        is_resolved = True
         sources.output.add_note("past.moment", time=_local(at), revision=point.revision)
         if readable_key and point.stored is source.history.current and source.is_continued():
             with suppress(Compacted):
                 record_delivery(sources.output, source.history, point)
-                return live_state(point.revision, source.last_current_s(point, own))  # This needs no download.
-        return _stored_state(files, source, own)
+                return live_state(point.revision, source.last_current_s(point, target_request))  # no download
+        return _stored_state(files, source, target_request)
 
     try:
         return from_backups(sources, load_targets(sources.backups, scope=RESTORABLE), request, read)
@@ -189,9 +190,11 @@ def _local(at: datetime) -> str:
 
 
 def _split(text: str) -> tuple[str, int]:
-    """PATH@REVISION; a path may have an @ of its own."""
+    """Split NAME@REVISION; the revision is 0 without one. The name of an existing file is never split."""
     name, at, revision = text.rpartition("@")
-    return (name, int(revision)) if at and revision.isdecimal() and not os.path.exists(text) else (text, 0)
+    if at and revision.isdecimal() and not os.path.exists(text):
+        return name, int(revision)
+    return text, 0
 
 
 def _file(files: ExitStack, sources: Sources, when: str) -> State:

@@ -66,6 +66,11 @@ def report_point(output: Reporter, history: ClusterHistory, request: Request, po
     else:
         output.add_note("restore.moment-timeless", revision=point.revision)
     report_choice(output, history, request, point)
+    _report_later_changes(output, request, point)
+
+
+def _report_later_changes(output: Reporter, request: Request, point: ExactPoint) -> None:
+    """Say which stored revisions follow the point, or that none does."""
     end = furthest(point.stored)
     if end is not None and point.revision < end.revision:
         note = output.add_note if request.time_ms is None else output.note_detail  # the operator has chosen that time

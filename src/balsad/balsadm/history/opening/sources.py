@@ -173,12 +173,10 @@ class BackupSource:
         seen = list(current.observations)
         if not seen and current.segments_end and (complete_ms := self.store_of(current).complete_ms()):
             seen.append(Observation(complete_ms, current.segments_end))
-        if (
-            live is not None
-            and not live.is_replaced
-            and (live.is_proved or live.observation.revision > current.reached)
-        ):
-            seen.append(live.observation)
+        if live is not None and not live.is_replaced:
+            is_usable = live.is_proved or live.observation.revision > current.reached
+            if is_usable:
+                seen.append(live.observation)
         self.history = replace(self.history, timelines=(*earlier, replace(current, observations=tuple(seen))))
         try:
             return self._resolve_stored(request)
@@ -226,12 +224,10 @@ class BackupSource:
 
     def time_of(self, point: RestorePoint) -> int:
         """When the revision of a restore point was reached; 0 if that is not stored."""
-        holder = next(
-            (segment for segment in point.stored.usable_segments if segment.first <= point.revision <= segment.last),
-            None,
-        )
         if point.time_ms:
             return point.time_ms
+        segments = point.stored.usable_segments
+        holder = next((segment for segment in segments if segment.first <= point.revision <= segment.last), None)
         if holder is None:
             return point.chain.base.time_ms if point.revision == point.chain.base.revision else 0
         with suppress(*UNREADABLE):
@@ -244,7 +240,9 @@ class BackupSource:
         base = point.chain.base
         reached_ms = point.time_ms or (base.time_ms if base.revision == point.revision else 0)
         seen_ms = last_seen_ms(self.history, point.stored, Reached(point.revision, reached_ms))
-        return max(request.time_ms or 0, reached_ms, seen_ms) / 1000 or time_of_file(base.time_ms / 1000)
+        if known_ms := max(request.time_ms or 0, reached_ms, seen_ms):
+            return known_ms / 1000
+        return time_of_file(base.time_ms / 1000)
 
     @contextmanager
     def built(self, request: Request) -> Iterator[tuple[ExactPoint, str]]:
@@ -284,6 +282,7 @@ class BackupSource:
             yield replace(point, time_ms=self.time_of(point)), path
 
     def _correct_leases(self, request: Request, point: RestorePoint, unknown: set[int], path: str) -> None:
+        """Give the built db the leases of its point. `unknown` are those whose TTL the chain's segments lack."""
         from balsad.balsadm.backup.verification.lease_recovery import find_ttls, nearest_lists, read_lists
         from balsad.balsadm.backup.verification.restore import UNKNOWN_TTL_S, correct_leases
 
@@ -325,14 +324,14 @@ class BackupSource:
         if reloads == _RELOADS_MAX:
             raise problem
         # An archiver has merged segments: the same changes have other names now.
-        timelines = (
-            replace(stored, segments=tuple(self.store_of(stored).segments())).without((), stored.damaged_segments)
-            if stored.segments
-            else stored
-            for stored in self.history.timelines
-        )
-        self.history = replace(self.history, timelines=tuple(timelines))
+        self.history = replace(self.history, timelines=tuple(map(self._with_relisted_segments, self.history.timelines)))
         return reloads + 1
+
+    def _with_relisted_segments(self, stored: StoredTimeline) -> StoredTimeline:
+        if not stored.segments:
+            return stored
+        relisted = replace(stored, segments=tuple(self.store_of(stored).segments()))
+        return relisted.without(backups=(), segments=stored.damaged_segments)
 
     def _exclude(self, backups: Sequence[str], segments: Sequence[Segment]) -> None:
         timelines = tuple(stored.without(backups, segments) for stored in self.history.timelines)
@@ -342,8 +341,8 @@ class BackupSource:
 def from_backups(sources: Sources, targets: Targets, request: Request, use: Callable[[BackupSource, Request], T]) -> T:
     """The result of `use` for the target that serves a request. Raises Problem, Refusal."""
 
-    def use_target(target: TargetHistory, own: Request) -> T:
-        return use(BackupSource.of(sources, target), own)
+    def use_target(target: TargetHistory, target_request: Request) -> T:
+        return use(BackupSource.of(sources, target), target_request)
 
     return from_best_target(sources.backups, sources.output, targets, request, use_target)
 
@@ -486,6 +485,7 @@ def _with_log(sources: Sources, member: str, name: str) -> Iterator[str]:
 
 @contextmanager
 def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> Iterator[OpenedSource]:
+    """Build the db file of a backup, a revision or a time. `wanted` supplies the request's `needs_...` fields."""
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
@@ -502,6 +502,7 @@ def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> I
     output = sources.output
 
     def build(source: BackupSource, own: Request) -> tuple[BackupSource, Request, ExactPoint, str]:
+        """`own` is the request with this target's backup name and timeline."""
         archive = source.archive
         if not source.history.timelines and (snapshots := list_snapshots(archive.target, archive.items)):
             # Copying changes the time of a file, so that is no evidence for which one is the latest.

@@ -115,7 +115,7 @@ def with_stored_deletions(
             if ended_ms:
                 sources.output.add_note("past.looked-back", time=time_text(ended_ms))
                 break
-        others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
+        others = [other for other in archived if not any(live.first <= other.first <= live.last for live in found)]
         deletions[:] = merge_deletions([*found, *others])[:limit]
         for history in histories:
             times.update(history.times(deletion.first for deletion in deletions))

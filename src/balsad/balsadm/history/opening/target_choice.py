@@ -103,7 +103,9 @@ def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Can
         candidates.append(_Candidate(target, request, is_outdated))
     if (time_ms := request.time_ms) is not None:
         # A target that ends before the time would first wait for its archiver.
-        candidates.sort(key=lambda own: own.target.is_behind(newest) and _ends_before(own.target, time_ms))
+        candidates.sort(
+            key=lambda candidate: candidate.target.is_behind(newest) and _ends_before(candidate.target, time_ms)
+        )
     return candidates
 
 
@@ -127,10 +129,10 @@ def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candid
     candidates, first = [], targets[0].named
     for target in targets:
         assert first is not None and target.named is not None
-        own, wanted = target.named.manifest, first.manifest
-        if (own.name, own.cluster, own.cluster_id) == (wanted.name, wanted.cluster, wanted.cluster_id):
-            is_other_point = own.revision != wanted.revision and not request.revision and request.time_ms is None
-            candidates.append(_Candidate(target, replace(request, backup=own.name), is_other_point))
+        manifest, wanted = target.named.manifest, first.manifest
+        if (manifest.name, manifest.cluster, manifest.cluster_id) == (wanted.name, wanted.cluster, wanted.cluster_id):
+            is_other_point = manifest.revision != wanted.revision and not request.revision and request.time_ms is None
+            candidates.append(_Candidate(target, replace(request, backup=manifest.name), is_other_point))
     return candidates
 
 
@@ -192,11 +194,11 @@ def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: 
             if isinstance(best, Refusal) and (point := _nearer_point(candidate, candidates, best)):
                 best = _offering(best, point)
     if isinstance(best, Refusal) and best.alternative is not None:
+        # The offered command must name the second target if its point is stored there.
         timeline = best.alternative.stored.timeline
         for candidate in candidates:
-            if candidate.target.settings.is_copy and any(
-                stored.timeline == timeline for stored in candidate.target.history.timelines
-            ):
+            timelines = candidate.target.history.timelines
+            if candidate.target.settings.is_copy and any(stored.timeline == timeline for stored in timelines):
                 best.target = candidate.target.url
     return best
 
@@ -223,7 +225,7 @@ def _nearer_point(outdated: _Candidate, candidates: Sequence[_Candidate], refusa
     if isinstance(refusal, EmptiedClusterError):
         outcome = _outcome(target, request)
         point = outcome.alternative if isinstance(outcome, EmptiedClusterError) else point
-    elif refusal.alternative and any(is_abandoned(stored, own.target.history) for own in candidates):
+    elif refusal.alternative and any(is_abandoned(stored, other.target.history) for other in candidates):
         return None
     return point if point is not None and point.revision > _offered_revision(refusal) else None
 
@@ -239,7 +241,9 @@ def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
 def _unknown_ends(targets: Targets) -> dict[str, Problem]:
     """By URL: why it is unknown how far a target reaches."""
     problems = dict(targets.problems)
-    for target in targets.readable if len(targets.readable) > 1 else ():
+    if len(targets.readable) <= 1:
+        return problems
+    for target in targets.readable:
         if isinstance(outcome := _outcome(target, Request()), Problem) and outcome.id in _END_UNKNOWN:
             problems[target.url] = outcome
     return problems

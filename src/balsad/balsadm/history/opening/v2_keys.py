@@ -109,7 +109,10 @@ def stored_v2(archive: Archive, point: RestorePoint, request: Request, identitie
     They change no revision, so that backup can be later than the one from which the point is built.
     """
     base = point.chain.users_base
-    until_ms = base.time_ms if request.backup and request.time_ms is None else request.time_ms or NO_LIMIT
+    if request.backup and request.time_ms is None:
+        until_ms = base.time_ms
+    else:
+        until_ms = request.time_ms or NO_LIMIT
     earlier = [
         backup
         for backup in point.stored.backups

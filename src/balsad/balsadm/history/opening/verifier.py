@@ -3,7 +3,7 @@
     verify_source    page structure -> an embedded member starts on it
     compact_source   no history, few free pages, and it must fit the quota
 
-Both take a plain db file whose checksum has been verified: `history.sources.snapshot_file` provides one. Neither
+Both take a plain db file whose checksum has been verified: `sources.snapshot_file` provides one. Neither
 copies it to work on it: see `CopyOnWriteDisk`.
 """
 

@@ -182,14 +182,14 @@ async def _next_response(client: Client, watcher: Watcher, deadline: float) -> W
 
 
 def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
-    """The same for a db file, in one pass over its revisions. Raises OpsError."""
+    """Like `measure_cluster`, for a db file, in one pass over its revisions. Raises OpsError."""
     from balsad.server.offline.db_store import open_buckets
     from balsad.server.storage import schema
 
     usage = Usage(root, depth)
-    sizes: dict[bytes, int] = {}
-    history: Counter[bytes] = Counter()
-    recent: deque[tuple[int, bytes, int]] = deque()
+    sizes: dict[bytes, int] = {}  # by key: the bytes of its current version
+    history: Counter[bytes] = Counter()  # by key: the bytes of its old versions and tombstones
+    recent: deque[tuple[int, bytes, int]] = deque()  # the revision, key and bytes of the last writes
     with open_buckets(path) as buckets:
         start = b""
         while page := buckets.scan(schema.KEY, start, None, PAGE_KEYS_MAX):

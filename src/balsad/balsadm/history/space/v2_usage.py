@@ -35,12 +35,14 @@ def measure_v2(endpoint: str, tls: SSLContext | None) -> V2Usage | None:
         body = response.read()
     try:
         pending = list(json.loads(body)["node"].get("nodes", ()))
-        prefixes, keys, size = tuple(sorted(node["key"] for node in pending)), 0, 0
+        prefixes = tuple(sorted(node["key"] for node in pending))
+        keys = size = 0
         while pending:
             node = pending.pop()
             pending += node.get("nodes", ())
             if not node.get("dir"):
-                keys, size = keys + 1, size + len(node["key"].encode()) + len(node.get("value", "").encode())
+                keys += 1
+                size += len(node["key"].encode()) + len(node.get("value", "").encode())
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError("the response is not that of the v2 API") from error
     return V2Usage(keys, size, prefixes)

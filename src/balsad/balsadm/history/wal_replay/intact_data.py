@@ -63,7 +63,8 @@ def applied_log(db: str, wal_dir: str, scratch: str, await_puts: Callable[[], Lo
                 append_entries(member.wal, log.entries(range(applied + 1, last_index + 1)))
                 run_member(member.path, disk, lambda store: key_counts.append(_count_keys_if_complete(store)))
                 restore_membership(view, disk)
-                if (puts := await_puts()).last_index < min(applied, log.last_index) and applied > log.snapshot_index:
+                puts = await_puts()
+                if puts.last_index < min(applied, log.last_index) and applied > log.snapshot_index:
                     raise ValueError("the log could not be read to its end")
                 if suspects := suspect_rows(view, applied, puts):
                     raise ValueError(f"revision {suspects[0].revision} differs from the log")
@@ -81,8 +82,10 @@ def _require_continuation(view: View, applied: int, log: ScannedLog) -> int:
     if FileBuckets("", view).get(schema.MEMBERS, b"%x" % log.member_id) is None:
         raise ValueError("the db file does not list the member of the log")
     # A write that a crash has interrupted was never acknowledged.
-    if defect := next((defect for defect in log.damage if not defect.is_torn or defect not in log.damage_at_end), None):
-        raise ValueError(defect.reason)
+    for defect in log.damage:
+        is_interrupted_write = defect.is_torn and defect in log.damage_at_end
+        if not is_interrupted_write:
+            raise ValueError(defect.reason)
     last_index = log.unbroken_until(applied)
     if last_index != max(log.last_index, log.snapshot_index):
         raise ValueError("the log does not continue the db file")

@@ -133,6 +133,7 @@ class LoggedPuts:
             return
         for put in puts:
             key, value = put.key, put.value
+            # `mark` is the record's last field: twice the index, plus 1 for an unconditional put.
             size, mark = len(value), 2 * index + (is_unconditional and not (put.lease or put.ignore_lease))
             if not size and put.ignore_value:
                 size, mark, self.has_kept_values = _KEPT_VALUE, 2 * index, True

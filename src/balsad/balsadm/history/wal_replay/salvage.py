@@ -179,27 +179,36 @@ def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, l
                 puts.add_entries(log.entries(log.positions))
             work = _Work(log, db, scratch, files, {}, last_index, puts)
 
-            # The first base that can be built gives the result.
-            for base in bases:
-                if base.kind is BaseKind.PREVIOUS and not db_problem:
-                    continue  # It only serves to check the db.
-                try:
-                    built = _build(base, work)
-                except MEMBER_ERRORS as error:
-                    damage.append(f"{base.kind}: {error}")
-                    continue
-                if base.kind is BaseKind.DB and (is_source or built.result.loss):
-                    built = _cross_check(built, bases, work)
-                    has_lost_rows = built.result.loss.revisions and not built.result.damage
-                    if built.result.base is not BaseKind.DB or has_lost_rows:
-                        damage.append(f"{place.db}: a page is outdated")
-                damage += built.result.damage
+            built = _build_first(bases, work, place, damage, is_source=is_source, is_db_intact=not db_problem)
+            if built is not None:
                 with _reading(built.disk, "progress.write", os.path.getsize(built.disk.path)):
                     built.disk.save(path, moves_source=built.disk.source.startswith(os.path.join(scratch, "")))
                 return replace(built.result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
     raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason="; ".join(damage[:3]))
+
+
+def _build_first(
+    bases: list[_Base], work: _Work, place: DataDir, damage: list[str], *, is_source: bool, is_db_intact: bool
+) -> _Built | None:
+    """The result of the first base that can be built; None if none can. A line for each defect is added to `damage`."""
+    for base in bases:
+        if base.kind is BaseKind.PREVIOUS and is_db_intact:
+            continue  # It only serves to check the db.
+        try:
+            built = _build(base, work)
+        except MEMBER_ERRORS as error:
+            damage.append(f"{base.kind}: {error}")
+            continue
+        if base.kind is BaseKind.DB and (is_source or built.result.loss):
+            built = _cross_check(built, bases, work)
+            has_lost_rows = built.result.loss.revisions and not built.result.damage
+            if built.result.base is not BaseKind.DB or has_lost_rows:
+                damage.append(f"{place.db}: a page is outdated")
+        damage += built.result.damage
+        return built
+    return None
 
 
 @contextmanager
@@ -299,7 +308,9 @@ def _build(base: _Base, work: _Work) -> _Built:
     copied = (base.write and base.write(base_path)) or PartialCopy()
     is_index_lost = base.kind is BaseKind.PARTIAL and not base.index
     end = base.index if is_index_lost else log.unbroken_until(base.index)
-    head = b"" if base.meta is None else b"".join(encode_meta(page, base.meta, base.meta.txid) for page in (0, 1))
+    head = b""
+    if base.meta is not None:  # Both meta pages then select the earlier transaction.
+        head = b"".join(encode_meta(page, base.meta, base.meta.txid) for page in (0, 1))
     trial = trial_member(base_path, member.path, check_it=None if base.path else True, head=head)
     disk, base_disk = work.files.enter_context(trial), ScanDisk()
     with open_damaged(base_path, base_disk) as file:

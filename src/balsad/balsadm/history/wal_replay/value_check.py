@@ -85,6 +85,7 @@ class _Comparison:
         self._matches = 0
 
     def suspects(self) -> list[SuspectRow]:
+        """Judge the rows without a put, and keep those that are the newest of their key."""
         suspects = {miss.row: (miss.key, suspect) for miss in self._align() if (suspect := self._judge(miss))}
         if not suspects:
             return []
@@ -142,7 +143,8 @@ class _Comparison:
         if same_key and self._has_succeeded(same_key[0]):
             return SuspectRow(row=miss.row, is_damaged=True, original=same_key[0])
         # The last rows may have other keys because they are of another history.
-        if (is_surrounded and miss.newer_matches) or (same_key and (is_surrounded or self._follows_success(miss))):
+        has_matches_on_both_sides = is_surrounded and miss.newer_matches
+        if has_matches_on_both_sides or (same_key and (is_surrounded or self._follows_success(miss))):
             candidates = same_key or same_value
             return SuspectRow(row=miss.row, is_damaged=True, original=candidates[0] if len(candidates) == 1 else None)
         is_between_matches = miss.start > 0
@@ -154,10 +156,10 @@ class _Comparison:
         """The newest put at the row's place that has this part of its fingerprint, and one more that differs."""
         by_fingerprint: dict[bytes, LoggedPut] = {}
         end = miss.end
-        while (
-            len(by_fingerprint) < 2
-            and (end := self._puts.find(miss.fingerprint[part], miss.start, end, part.start)) >= 0
-        ):
+        while len(by_fingerprint) < 2:
+            end = self._puts.find(miss.fingerprint[part], miss.start, end, part.start)
+            if end < 0:
+                break
             put = self._puts[end]
             by_fingerprint.setdefault(put.fingerprint, put)
         return list(by_fingerprint.values())
@@ -169,7 +171,7 @@ class _Comparison:
         """Whether the row is newer than one that the log has certainly written."""
         if miss.start and self._has_succeeded(self._puts[miss.start - 1]):
             return True
-        # Were it older than the log and than no compaction, every successful put would have a newer row.
+        # If the row were older than the log, and not compacted, every successful put would have a newer row.
         is_uncompacted = schema.decode_revision(miss.row)[0] > compacted_revision(self._view)
         return is_uncompacted and any(map(self._has_succeeded, self._puts.before(miss.end)))
 

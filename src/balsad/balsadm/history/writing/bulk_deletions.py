@@ -31,6 +31,7 @@ async def deleted_in_bulk(client: Client, absent: Mapping[bytes, Holder], revisi
 
 
 async def _search(client: Client, absent: Mapping[bytes, Holder], revision: int, scope: bytes) -> set[bytes]:
+    """Like `deleted_in_bulk`, seeing only the deletions below `scope`."""
     newest = (await LiveState.at(client, scope)).revision
     start = max(revision, await first_revision(client, scope or b"\0", newest))
     if start >= newest:
@@ -44,8 +45,8 @@ async def _search(client: Client, absent: Mapping[bytes, Holder], revision: int,
     deleted_by_mistake: set[bytes] = set()
     for deleted_at, deleted in (await _deletions_of(client, held, start, scope)).items():
         if len(deleted) > 1 and await _has_several_leases(LiveState(client, deleted_at - 1), deleted):
-            own = held.intersection(deleted)
-            deleted_by_mistake |= own - await deleted_since(client, own, deleted_at)
+            held_and_deleted = held.intersection(deleted)
+            deleted_by_mistake |= held_and_deleted - await deleted_since(client, held_and_deleted, deleted_at)
         held.difference_update(deleted)
     return deleted_by_mistake
 

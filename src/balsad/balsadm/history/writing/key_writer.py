@@ -228,13 +228,16 @@ class KeyWriter:
         produced = [step for step in batch if step.has_produced(present.get(step.key))]
         revisions = {present[step.key].mod_revision for step in produced if not step.is_deletion}
         if produced and not revisions:  # a deleted key does not show when it was deleted
-            key, low = produced[0].key, max(produced[0].guard, await first_revision(self.client, keys[0], now.revision))
-            if low < now.revision:
-                low = 1 + await now.last_revision(key, low, now.revision, lambda kv: kv is not None, keys_only=True)
-            revisions = {low}
+            key = produced[0].key
+            deleted_at = max(produced[0].guard, await first_revision(self.client, keys[0], now.revision))
+            if deleted_at < now.revision:
+                deleted_at = 1 + await now.last_revision(
+                    key, deleted_at, now.revision, lambda kv: kv is not None, keys_only=True
+                )
+            revisions = {deleted_at}
         for revision in sorted(revisions):
-            then = await LiveState(self.client, revision).load(keys)
-            if all(step.has_produced(then.get(step.key)) for step in batch):
+            past = await LiveState(self.client, revision).load(keys)
+            if all(step.has_produced(past.get(step.key)) for step in batch):
                 return revision
         return None
 
