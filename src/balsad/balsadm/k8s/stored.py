@@ -63,7 +63,9 @@ def read_plain(value: bytes) -> Stored:
             raise UnreadableValueError(str(error)) from error
     if value.startswith(ENCRYPTED):
         parts = value[len(ENCRYPTED) :].split(b":", 3)
-        provider = " ".join(part.decode(errors="replace") for part in parts[:1] + parts[2:3] if len(parts) > 1)
+        # The parts are the provider, its version, the name of the key, and the ciphertext.
+        names = parts[:1] + parts[2:3] if len(parts) > 1 else []
+        provider = " ".join(name.decode(errors="replace") for name in names)
         return Stored(How.ENCRYPTED, provider=provider)
     if value.startswith(CBOR):
         return Stored(How.CBOR)

@@ -92,6 +92,7 @@ def _message(data: bytes, at: int, depth: int, *, without: str = "") -> dict[str
 
 
 def _is_left_out(field: Field, value: Any, raw_fields: dict[int, list[Raw]]) -> bool:
+    """Whether Go's JSON would omit this field, because it is empty and tagged `omitempty` or `omitzero`."""
     if not field.left:
         return False
     if field.shape[0] == "*":

@@ -122,8 +122,10 @@ def _compare(key: str, other: str) -> int:
     if at < 0:
         return len(key) - len(other)
     a, b = key[at], other[at]
+    if a.isalpha() and b.isalpha():
+        return ord(a) - ord(b)
     if a.isalpha() or b.isalpha():
-        return ord(a) - ord(b) if a.isalpha() and b.isalpha() else (1 if a.isalpha() else -1)
+        return 1 if a.isalpha() else -1
     digits, others = _digits(key, at), _digits(other, at)
     # Within a number that began before, the longer rest is the larger one, also if it begins with a 0.
     begun = "1" if "0" in (a, b) and re.search(r"[1-9]\d*$", key[:at]) else ""
