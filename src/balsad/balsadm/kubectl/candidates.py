@@ -44,6 +44,7 @@ def candidate_findings(command: str) -> Iterator[Finding]:
 
 
 def _runs_etcd(statefulset: Resource) -> bool:
+    """Whether the name, the image or the program of one of its containers looks like a server's."""
     containers = statefulset["spec"]["template"]["spec"]["containers"]
     names = (
         name for item in containers for name in (item["name"], item.get("image", ""), *item.get("command", ())[:1])
@@ -52,11 +53,14 @@ def _runs_etcd(statefulset: Resource) -> bool:
 
 
 def _kubectl(*arguments: str) -> tuple[str, str]:
-    """Its output, or the last line of its error."""
+    """Run kubectl. Returns its output and "", or else "" and the last line of its error."""
     try:
         done = subprocess.run(
             ["kubectl", *arguments], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=_TIMEOUT_S
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return "", str(error)
-    return ("", done.stderr.strip().rpartition("\n")[2].rstrip(".") or "-") if done.returncode else (done.stdout, "")
+    if done.returncode:
+        last_line = done.stderr.strip().rpartition("\n")[2]
+        return "", last_line.rstrip(".") or "-"
+    return done.stdout, ""
