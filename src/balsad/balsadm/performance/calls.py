@@ -39,6 +39,7 @@ def count_calls(before: Metrics, after: Metrics, own: Mapping[str, int]) -> dict
 
     started, received = increase("grpc_server_started_total"), increase("grpc_server_msg_received_total")
     handled, succeeded = increase("grpc_server_handled_total"), increase("grpc_server_handled_total", grpc_code="OK")
+    # The mean duration of each method. A better histogram overwrites a worse one.
     means_s: dict[str, float] = {}
     if ranges := increase("etcd_server_range_duration_seconds_count", "success").get("true"):
         means_s["Range"] = increase("etcd_server_range_duration_seconds_sum", "success")["true"] / ranges
@@ -48,9 +49,11 @@ def count_calls(before: Metrics, after: Metrics, own: Mapping[str, int]) -> dict
         if name == _APPLY:
             means_s.pop("Authenticate", None)  # nearly all of its time is the password check, which precedes the write
     calls = {}
-    for method in started.keys() - {LOAD_METHOD.rpartition("/")[2]}:
+    sampler_method = LOAD_METHOD.rpartition("/")[2]
+    for method in started.keys() - {sampler_method}:
         is_stream = method in _STREAMS
-        count = int(max(started[method], received.get(method, 0) if is_stream else 0)) - own.get(method, 0)
+        stream_requests = received.get(method, 0) if is_stream else 0
+        count = int(max(started[method], stream_requests)) - own.get(method, 0)
         if count > 0:
             failed = 0 if is_stream else min(count, int(handled.get(method, 0) - succeeded.get(method, 0)))
             seconds = count * means_s[method] if method in means_s and not is_stream else None

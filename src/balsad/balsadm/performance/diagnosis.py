@@ -98,7 +98,11 @@ def find_symptoms(sample: ClusterSample) -> Iterator[Note]:
 
 def is_suspicious(sample: ClusterSample) -> bool:
     """Whether a short sample calls for a longer one."""
-    return bool(find_causes(sample)) or any(
+    return bool(find_causes(sample)) or any(map(_has_sign_of_delay, sample.members))
+
+
+def _has_sign_of_delay(member: MemberSample) -> bool:
+    return bool(
         member.stalled_s
         or member.pending
         or may_be_throttled(member)
@@ -106,7 +110,6 @@ def is_suspicious(sample: ClusterSample) -> bool:
         or member.quorum_waits.count_above(SLOW_PROBE_S)
         or member.sync.median_s > _SYNC_S_OUTLIER
         or (member.read_s or 0) > 2 * ROUND_TRIP_S_MAX
-        for member in sample.members
     )
 
 
@@ -216,7 +219,9 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
     # Hosts that are short of CPU delay all links alike, and erratically. A link must stand out, or exceed that noise.
     best_s = min((seconds for member in members.values() for seconds in member.round_trips_s.values()), default=0)
     noise_s = _OUTLIER_FACTOR * median_low([member.jitter_s for member in members.values()] or [0.0])
-    notable_s = min(max(limit_s, noise_s), max(limit_s / 2, _OUTLIER_FACTOR * best_s))
+    above_noise_s = max(limit_s, noise_s)
+    outlier_s = max(limit_s / 2, _OUTLIER_FACTOR * best_s)
+    notable_s = min(above_noise_s, outlier_s)
     slow = [name for name in links if max(links[name].values(), default=0) > notable_s]
     if slow:
         name = max(slow, key=lambda name: _suspicion(members[name], links[name], notable_s))
@@ -245,7 +250,8 @@ def _lossy_network(sample: ClusterSample) -> Iterator[Finding]:
     for member in sample.measured:
         count = delayed[member.name]
         is_frequent = count >= max(_DELAYED_READS_MIN, _DELAYED_SHARE * member.quorum_waits.count)
-        is_alone = _OUTLIER_FACTOR * (sum(delayed.values()) - count + member.slow_statuses) < count
+        other_delays = sum(delayed.values()) - count + member.slow_statuses
+        is_alone = _OUTLIER_FACTOR * other_delays < count
         is_busy = any(latency.count_above(SLOW_PROBE_S) for latency in (member.sync, member.commit, member.apply))
         is_busy |= member.rate(member.cpu_s) > busy_cores
         if member is not leader and is_frequent and is_alone and not is_busy:
@@ -312,6 +318,7 @@ def _estimated_bulk_reads(sample: ClusterSample, member: MemberSample) -> float:
 
 
 def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
+    """Report reads that transfer many bytes, or else reads that take long."""
     counted = sum(map(_bulk_reads, sample.prefixes.values()))
     estimated = sum(_estimated_bulk_reads(sample, member) for member in sample.measured)
     if counted + estimated <= _BULK_READ_BYTES_PER_S * sample.seconds:

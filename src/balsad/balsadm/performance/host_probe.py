@@ -98,7 +98,8 @@ class HostProbe:
         return process
 
     def _inspect(self) -> tuple[MemberHost, EtcdServer]:
-        installation, self._known = self._known or inspect_installation(self._member, self._settings), None
+        installation = self._known or inspect_installation(self._member, self._settings)
+        self._known = None  # it is outdated once the member restarts
         host, server = installation.host, installation.running
         if server is None and installation.installer in DATA_DIRS:
             server = find_embedded_server(machine_of(host), host.name, installation.host_with_data().data_dir)

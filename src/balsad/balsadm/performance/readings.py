@@ -53,9 +53,9 @@ class Reading:
             return int(budgets.get("raft_log", 0))
         committed = self.gauge("etcd_server_proposals_committed_total")
         entries = _KEPT_ENTRIES
-        if any(
-            re.match(r"3\.[0-5]\.", text) for text in self.metrics.by_label("etcd_server_version", "server_version")
-        ):
+        versions = self.metrics.by_label("etcd_server_version", "server_version")
+        is_before_3_6 = any(re.match(r"3\.[0-5]\.", version) for version in versions)
+        if is_before_3_6:
             if snapshot_index is None:
                 return None
             entries += max(0, committed - snapshot_index)
@@ -206,10 +206,9 @@ class _Change:
         if self.count(f"{_SYNC}_count") or not self.lowest("etcd_server_has_leader"):
             return False
         received = self.by_label("etcd_network_peer_received_bytes_total", "From").values()
-        if not received:
-            is_busy = self._after.gauge("etcd_disk_defrag_inflight") or self.count(
-                "etcd_server_proposals_applied_total"
-            )
+        if not received:  # it has no peers
+            is_defragmenting = self._after.gauge("etcd_disk_defrag_inflight")
+            is_busy = is_defragmenting or self.count("etcd_server_proposals_applied_total")
             return bool(self.lowest(_PENDING)) and not is_busy
         sent = self.by_label("etcd_network_peer_sent_bytes_total", "To").values()
         is_mute = max(sent, default=0) < _IDLE_LINK_BYTES_PER_S * self.seconds

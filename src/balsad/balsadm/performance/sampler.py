@@ -118,18 +118,21 @@ class Sampler:
         steps = [sample]
         if any(reader.has_been_slow for reader in self._readers):
             seconds = max(seconds, WINDOW_S)  # a shorter sample can fall between two requests of a heavy client
-        while (
-            sample.seconds < seconds
-            or (sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample))
-            or (len(steps) < _STEPS_FOR_CLIENTS and self._needs_clients(sample) and diagnosis.awaits_sockets(sample))
-            or (sample.seconds < _ROUND_TRIP_WAIT_S and diagnosis.awaits_round_trips(sample))
-        ):
+        while sample.seconds < seconds or self._needs_evidence(sample, len(steps)):
             self._wants_clients |= diagnosis.needs_sockets(sample)
             steps.append(await self.next(STEP_S, host_wait_s=STEP_S if self._silent_hosts() else _HOST_WAIT_S))
             sample = merge(steps)
         reason = self._texts("problem.top-host-slow", seconds=int(_HOST_WAIT_S))
         silent = [Gap("resources", reader.member.name, reason) for reader in self._silent_hosts()]
         return replace(sample, gaps=(*sample.gaps, *silent))
+
+    def _needs_evidence(self, sample: ClusterSample, step_count: int) -> bool:
+        """Whether to observe longer: to confirm a suspicion, to name a client, or until round trips are reported."""
+        if sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample):
+            return True
+        if step_count < _STEPS_FOR_CLIENTS and self._needs_clients(sample) and diagnosis.awaits_sockets(sample):
+            return True
+        return sample.seconds < _ROUND_TRIP_WAIT_S and diagnosis.awaits_round_trips(sample)
 
     def _needs_clients(self, sample: ClusterSample) -> bool:
         return self._lists_clients or diagnosis.needs_sockets(sample)
@@ -207,13 +210,13 @@ class Sampler:
 
     async def _with_host_reports(self, sample: ClusterSample) -> ClusterSample:
         readers = self._readers
-        logging = [reader for reader in readers if self._names_load and diagnosis.needs_log(sample, reader.sample)]
-        calls = (reader.ask_host(wants_log=reader in logging) for reader in readers)
+        wanting_log = [reader for reader in readers if self._names_load and diagnosis.needs_log(sample, reader.sample)]
+        calls = (reader.ask_host(wants_log=reader in wanting_log) for reader in readers)
         logs = [report.log for report in await run_concurrently(self._client, calls) if report.log is not None]
         gaps = [
             Gap("host", reader.member.name, self._texts.reason(reader.host_error.id, reader.host_error.facts))
             for reader in readers
-            if reader.host_error is not None and (reader in logging or reader.is_blocked)
+            if reader.host_error is not None and (reader in wanting_log or reader.is_blocked)
         ]
         gaps += [gap for reader in readers if self._names_load for gap in reader.usage_gaps(self._texts)]
         return replace(

@@ -79,6 +79,7 @@ def may_be_throttled(member: MemberSample) -> bool:
 
 
 def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
+    """Report a member that is short of CPU, or else one that spends much of it on logins."""
     used, logins = member.rate(member.cpu_s), member.rate(member.logins)
     has_logins = logins >= 1 and logins * _LOGIN_S >= used / 3  # they may explain a third of its CPU time
     facts: dict[str, object] = {
@@ -90,7 +91,8 @@ def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
         limit, state = cpu_limit(member, usage)
         if used < _CPU_SHARE * limit and usage.throttled >= _THROTTLED_SHARE and may_be_throttled(member):
             limit, state = usage.quota_cores, "throttled"
-        if used >= _CPU_SHARE * limit > 0 or state == "throttled":
+        is_near_limit = used >= _CPU_SHARE * limit > 0
+        if is_near_limit or state == "throttled":
             facts |= {"state": state, "limit": round(limit, 2), "throttled": round(100 * usage.throttled)}
             return Finding(id="cpu-short", about=member.name, remedy=_TOP, facts=facts)
     if has_logins and logins >= _LOGINS_PER_S and used >= _LOGIN_CORES:
@@ -122,6 +124,7 @@ def memory_share(usage: HostUsage) -> tuple[int, int, str]:
 
 
 def _memory(sample: ClusterSample, member: MemberSample) -> Finding | None:
+    """Report a member that is short of memory, or else one whose many connections may explain an excess of it."""
     has_churn = member.rate(member.new_watches) >= _NEW_WATCHES_PER_S
     has_many = member.connections >= _CONNECTIONS_MIN
     details = [*describe_client(sample, member, lambda traffic: traffic.holdings), describe_holdings(member)]
@@ -132,8 +135,9 @@ def _memory(sample: ClusterSample, member: MemberSample) -> Finding | None:
     }
     if (usage := member.usage) is not None:
         used, limit, state = memory_share(usage)
-        is_near = used >= (_MEMORY_SHARE if state == "cgroup" else _HOST_MEMORY_SHARE) * limit > 0
-        if is_near or usage.was_killed:
+        share_max = _MEMORY_SHARE if state == "cgroup" else _HOST_MEMORY_SHARE
+        is_near_limit = used >= share_max * limit > 0
+        if is_near_limit or usage.was_killed:
             facts |= {"used": humanize_bytes(used), "limit": humanize_bytes(limit), "state": state}
             if usage.was_killed:
                 facts |= {"state": "killed", "minutes": max(1, round(usage.uptime_s / 60))}

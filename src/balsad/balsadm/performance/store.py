@@ -198,7 +198,9 @@ def _compact(value: Any) -> Any:
         return {name: _compact(item) for name, item in value.items()}
     if isinstance(value, tuple):
         return [_compact(item) for item in value]
-    return round(value, 4 if value < 10 else 1) if isinstance(value, float) else value
+    if isinstance(value, float):
+        return round(value, 4 if value < 10 else 1)
+    return value
 
 
 def _decode(data: bytes) -> ClusterSample:

@@ -115,7 +115,8 @@ def ranked_addresses(table: Addresses, measure: Callable[[Traffic], float] | Non
 def _trimmed(table: Addresses) -> Addresses:
     """The heaviest users of CPU and of memory. The rest are added up as OTHER."""
     by_activity = ranked_addresses(table, lambda traffic: traffic.activity)
-    kept = {*by_activity[: ROWS_MAX - 3], *ranked_addresses(table, lambda traffic: traffic.holdings)[:2]}
+    by_holdings = ranked_addresses(table, lambda traffic: traffic.holdings)
+    kept = {*by_activity[: ROWS_MAX - 3], *by_holdings[:2]}  # which leaves one row for OTHER
     if len(table) <= ROWS_MAX:
         return table
     return total_traffic({address if address in kept else OTHER: traffic} for address, traffic in table.items())

@@ -61,7 +61,8 @@ class UsageMonitor:
         has_table = wants_clients and last is not None and last.sockets is not None
         completes_pair = last is not None and (not self._has_rates or (has_table and self.addresses is None))
         lacks_table = wants_clients and not has_table and not self.sockets_error
-        if completes_pair or (now >= self._affordable_at and (lacks_table or now >= read_at + pause_s)):
+        is_due = lacks_table or now >= read_at + pause_s
+        if completes_pair or (is_due and now >= self._affordable_at):
             query = UsageQuery(last_exit=last is None, sockets=wants_clients, closed_sockets=has_table)
             self._call = in_thread(lambda: (self._host.read_usage(query), time.monotonic()))
 
