@@ -19,16 +19,17 @@ async def page(visit: Visit) -> Page:
     if checked is None:
         return titled(title, notice(texts("ui.findings.loading")), refresh_s=LOADING_REFRESH_S)
     actions = checked.guard_actions(texts)
-    without_findings = (
-        notice(texts("ui.findings.none-seen")) if checked.unread else notice(texts("ui.findings.none"), "good")
-    )
-    if checked.failure is not None:
-        without_findings = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
+    if checked.findings:
+        summary = sub(texts("ui.findings.count", count=len(finding_items(texts, checked))))
+    elif checked.failure is not None:
+        summary = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
+    elif checked.unread:
+        summary = notice(texts("ui.findings.none-seen"))
+    else:
+        summary = notice(texts("ui.findings.none"), "good")
     return titled(
         title,
-        sub(texts("ui.findings.count", count=len(finding_items(texts, checked))))
-        if checked.findings
-        else without_findings,
+        summary,
         findings(texts, checked),
         join(tag("h2", texts("guard.did")), tag("ul", [tag("li", line) for line in actions])) if actions else None,
         refresh_s=REFRESH_S,

@@ -39,7 +39,9 @@ SIZED_BYTES_MAX: Final = 2 << 20
 async def page(visit: Visit) -> Page:
     prefix, when = visit.query.data("prefix"), visit.query.text("at")
     try:
-        opened, refused = await visit.open(when, prefix) if when not in ("", "now") else (None, "")
+        if when in ("", "now"):
+            return await _browse(visit, prefix, None)
+        opened, refused = await visit.open(when, prefix)
         if refused:
             return await _framed(visit, prefix, when, None, refused=refused)
         return await _browse(visit, prefix, opened)
@@ -100,7 +102,8 @@ async def _framed(
 
 
 async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: OpenedState | None) -> Markup:
-    texts, when = visit.texts, opened.when if opened else ""
+    texts = visit.texts
+    when = opened.when if opened else ""
     level = listing.level(prefix, visit.query.data("from"))
     if not prefix and len(level.entries) == 1 and level.entries[0].count and listing.covers(prefix):
         # If all keys begin with a slash, as they usually do, skip that level.
@@ -209,7 +212,8 @@ def _search_link(visit: Visit, prefix: bytes, when: str) -> Child:
 
 
 async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: OpenedState | None) -> Markup:
-    texts, when = visit.texts, opened.when if opened else ""
+    texts = visit.texts
+    when = opened.when if opened else ""
     pager = Pager.of(visit)
     matches = await asyncio.to_thread(listing.search, wanted, pager.start, pager.end)
     sizes = await _sizes(listing, [entry.name for entry in matches.entries])

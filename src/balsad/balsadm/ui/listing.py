@@ -119,7 +119,8 @@ class Listing:
             self.keys, self.revisions = list(revisions), array("q", revisions.values())
             self.total = len(self.keys)
             return
-        start, end = self.prefix or b"\0", prefix_end(self.prefix) if self.prefix else b"\0"
+        # In etcd's API, the range from "\0" to "\0" means all keys.
+        start, end = (self.prefix, prefix_end(self.prefix)) if self.prefix else (b"\0", b"\0")
         size = min(FIRST_KEYS, rate.page_keys)
         while True:
             started = time.monotonic()

@@ -86,11 +86,14 @@ async def _outage_page(visit: Visit, error: RequestError) -> Page:
 
 
 def _last_known_members(visit: Visit) -> Markup:
+    """The table of members when none responds: those that were seen last, or else the client's endpoints."""
     texts = visit.texts
+    no_answer = tag("span", texts("role.no-answer"), class_="bad")
     rows: list[Sequence[Child]] = [
-        [tag("strong", member.name), tag("span", texts("role.no-answer"), class_="bad"), member.endpoint]
-        for member in visit.visitor.seen
-    ] or [["", tag("span", texts("role.no-answer"), class_="bad"), endpoint] for endpoint in visit.client.endpoints]
+        [tag("strong", member.name), no_answer, member.endpoint] for member in visit.visitor.seen
+    ]
+    if not rows:
+        rows = [["", no_answer, endpoint] for endpoint in visit.client.endpoints]
     return _titled(texts, ("member", "role", "endpoint"), rows)
 
 
@@ -128,17 +131,17 @@ async def _cards(
     responding = [member for member in members if member.status is not None and member.is_alive]
     if responding:
         cards.append(_space_card(visit, responding))
-        # Only a leader knows of alarms.
-        raised = sorted(set((await alarms(visit.client)).values())) if has_leader else []
-        note = texts("ui.alarms", alarms=", ".join(raised)) if raised else texts("ui.no-alarm")
-        cards.append(
-            card(
-                texts("ui.card.revision"),
-                grouped(max(member.revision for member in responding)),
-                (tag("span", note, class_="bad") if raised else note) if has_leader else None,
-            )
-        )
+        note = await _alarm_note(visit) if has_leader else None  # only a leader knows of alarms
+        revision = max(member.revision for member in responding)
+        cards.append(card(texts("ui.card.revision"), grouped(revision), note))
     return cards
+
+
+async def _alarm_note(visit: Visit) -> Child:
+    raised = sorted(set((await alarms(visit.client)).values()))
+    if not raised:
+        return visit.texts("ui.no-alarm")
+    return tag("span", visit.texts("ui.alarms", alarms=", ".join(raised)), class_="bad")
 
 
 def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:

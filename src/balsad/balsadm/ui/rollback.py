@@ -83,7 +83,8 @@ class _PageRollback(Rollback):
     async def differences(self) -> AsyncIterator[Difference]:
         size_bytes = 0
         earlier = None if self.is_prefix or self._until else await self._before_deletion()
-        async for change in super().differences() if earlier is None else _single(earlier):
+        changes = super().differences() if earlier is None else _single(earlier)
+        async for change in changes:
             if not self.is_prefix and self._undone is Undone.DELETIONS:
                 intact = await self._before_deletion()
                 change = change if intact is None else Difference(change.key, intact.old, change.new)

@@ -102,10 +102,11 @@ def formatted(value: bytes, form: str) -> bytes:
 
 
 def _hex_lines(value: bytes) -> Iterator[bytes]:
+    """A hex dump: the offset, 16 bytes in hex, and the same bytes as printable ASCII or dots."""
     for at in range(0, len(value), 16):
         row = value[at : at + 16]
-        seen = bytes(byte if 32 <= byte < 127 else 0x2E for byte in row)
-        yield b"%08x  %-47s  %s" % (at, row.hex(" ").encode(), seen)
+        printable = bytes(byte if ord(" ") <= byte <= ord("~") else ord(".") for byte in row)
+        yield b"%08x  %-47s  %s" % (at, row.hex(" ").encode(), printable)
 
 
 def block(value: bytes, form: str) -> tuple[Markup, bool]:
@@ -130,11 +131,14 @@ def difference(texts: Texts, old: bytes, new: bytes) -> Markup:
     for kind, line in _difference_lines(before, after):
         totals[kind] += 1
         is_change = kind in ("deleted", "added")
-        if (totals[kind] > DIFFERENCE_LINES_MAX and (is_change or is_cut)) or chars_left[kind] <= 0:
+        # Unchanged lines may exceed the limit for as long as no change has been cut.
+        has_too_many_lines = totals[kind] > DIFFERENCE_LINES_MAX and (is_change or is_cut)
+        if has_too_many_lines or chars_left[kind] <= 0:
             is_cut |= is_change
             continue
         if len(line) > chars_left[kind]:
-            line, is_cut = line[: chars_left[kind]] + "…", is_cut or is_change
+            line = line[: chars_left[kind]] + "…"
+            is_cut |= is_change
         chars_left[kind] -= len(line)
         rows.append(tag("span", shown(line.encode("utf-8", "surrogateescape")), "\n", class_=kind))
     counts = {kind: grouped(totals[kind]) for kind in ("deleted", "added")}
