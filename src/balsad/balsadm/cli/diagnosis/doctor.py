@@ -24,12 +24,13 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Faults, Headline, Indented, NextStep, Report
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
-from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
 from balsad.balsadm.texts import Note, Texts
 
 
 def run(context: Context) -> None:
+    from balsad.balsadm.survey.situations import situations
+
     ids, output, connection = context.args, context.output, context.session.connection
     for check_id in ids:
         if check_id not in CHECKS:

@@ -28,7 +28,6 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING, Alerting, Check
 from balsad.balsadm.survey.readings.cluster import Facts
-from balsad.balsadm.survey.situations import situation_of
 from balsad.balsadm.survey.table.situation import RECOVER, Situation
 
 # The sources: readings beyond the members' statuses, which are made only if a selected check needs them.
@@ -271,6 +270,8 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
 
 def _with_severity_and_advice(finding: Finding, check: Check, facts: Facts) -> Finding:
     """Give a finding the severity and the advice that its check declares."""
+    from balsad.balsadm.survey.situations import situation_of
+
     finding = replace(finding, severity=check.severity or finding.severity)
     is_note = not check.severity and finding.severity == INFO
     if check.is_advised and not finding.remedy and not is_note:

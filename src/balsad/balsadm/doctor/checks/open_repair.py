@@ -19,7 +19,6 @@ from balsad.balsadm.base.next_command import (
     first_command,
 )
 from balsad.balsadm.survey.readings.cluster import Facts
-from balsad.balsadm.survey.situations import situation_of
 
 _REPAIR_COMMANDS: Final = ("recover", "restore", "member")
 
@@ -42,6 +41,8 @@ def defer_to_repair(facts: Facts, finding: Finding) -> Finding:
     if facts.repair is None or has_advice_of_recover:
         return finding
     if _interferes(finding.remedy) or _interferes(finding.otherwise):
+        from balsad.balsadm.survey.situations import situation_of
+
         return replace(finding, remedy=situation_of(facts).command, otherwise="")
     return finding
 
