@@ -25,7 +25,7 @@ from balsad.balsadm.backup.formats.manifest import (
     v2_part_name,
 )
 from balsad.balsadm.backup.formats.packing import AGE, UnreadableError, unpack
-from balsad.balsadm.backup.formats.segment import FOLDER
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.targets import BACKUP_NAME, Item, Target
 from balsad.balsadm.base.ahead import in_order
@@ -344,7 +344,7 @@ class Archive:
             directory = file.rpartition("/")[0]
             siblings = [name for name in names if name.rpartition("/")[0] == directory]
             explains_missing_part = BACKUP_NAME.fullmatch(directory) and siblings
-            explains_gap = file.startswith(FOLDER) and any(name < file for name in siblings)
+            explains_gap = file.startswith(SEGMENTS_PREFIX) and any(name < file for name in siblings)
             if not (explains_missing_part or explains_gap):
                 self.damage.discard(file)
 

@@ -27,7 +27,7 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.manifest import Manifest
-from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target, descending, list_after, list_pages, of_descending
 
 SUMMARIES: Final = "cache/segments/"
@@ -102,7 +102,7 @@ class _Listing:
             return self._skip_segments(match[1])
         if match := _MARK.fullmatch(name):
             last = max((segment.first - 1 for segment in self._segments(match[1])), default=0)
-            return f"{FOLDER}{match[1]}/marks/{last:019}"
+            return f"{SEGMENTS_PREFIX}{match[1]}/marks/{last:019}"
         if (match := _OBSERVATION.fullmatch(name)) and self._horizon_ms:
             of_timeline = (
                 manifest for manifest in self._bases() if manifest.timeline and manifest.timeline.id == match[2]
@@ -113,7 +113,7 @@ class _Listing:
 
     def _skip_segments(self, directory: str) -> str:
         """Like `_skip`, for a page that ends among segments. It also drops or summarizes those that were listed."""
-        prefix, listed = f"{FOLDER}{directory}/", self._segments(directory)
+        prefix, listed = f"{SEGMENTS_PREFIX}{directory}/", self._segments(directory)
         if directory in self.starts or not listed:
             return ""
         base = self._oldest_needed(candidate for candidate in self._bases() if _directory_of(candidate) == directory)
@@ -146,7 +146,7 @@ class _Listing:
 
         A name shows where a segment begins, so one with very many revisions may have been skipped.
         """
-        prefix, end = f"{FOLDER}{directory}/", self.starts[directory]
+        prefix, end = f"{SEGMENTS_PREFIX}{directory}/", self.starts[directory]
         while end > 0 and all(segment.first > floor + 1 for segment in self._segments(directory)):
             start = max(0, floor - _WIDENING * (floor - end + 1))
             for item in list_after(self._archive.target, prefix, f"{prefix}{start:019}"):
@@ -174,12 +174,12 @@ class _Listing:
         return ordered[0] if ordered else None
 
     def _segments(self, directory: str) -> list[Segment]:
-        prefix = f"{FOLDER}{directory}/"
+        prefix = f"{SEGMENTS_PREFIX}{directory}/"
         in_directory = (item for item in self._items if item.name.startswith(prefix))
         return list(filter(None, (parse_name(item.name.removeprefix(prefix), item.size) for item in in_directory)))
 
     def _replace_segments(self, directory: str, segments: Sequence[Segment]) -> None:
-        prefix = f"{FOLDER}{directory}/"
+        prefix = f"{SEGMENTS_PREFIX}{directory}/"
         self._items = [item for item in self._items if not item.name.startswith(prefix)]
         self._items += [Item(prefix + segment.name, segment.size) for segment in segments]
 

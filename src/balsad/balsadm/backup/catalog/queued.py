@@ -15,7 +15,7 @@ from typing import Final
 from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.catalog.store import TIMELINES
 from balsad.balsadm.backup.formats.observations import parse_record
-from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
 from balsad.balsadm.backup.targets import Item, Target, list_after, list_pages
 from balsad.balsadm.base.problem import os_errors_as
 
@@ -45,7 +45,7 @@ def _continuation(stored: StoredTimeline, paths: Sequence[Path]) -> dict[Item, P
     unstored = sorted(segment for segment in segments if segment.name not in names)
     if unstored and unstored[0].first <= stored.segments_end:
         return {}  # Another archiver has extended the timeline, perhaps after a restore.
-    prefix = f"{FOLDER}{stored.timeline.directory}/"
+    prefix = f"{SEGMENTS_PREFIX}{stored.timeline.directory}/"
     files = {Item(prefix + segment.name, segment.size): segments[segment] for segment in unstored}
     records = (path for path in paths if parse_record(path.name))
     return files | {Item(f"{TIMELINES}{stored.timeline.id}/{path.name}", 0): path for path in records}

@@ -25,7 +25,7 @@ from balsad.balsadm.backup.formats.damage import DamageRecords
 from balsad.balsadm.backup.formats.observations import Record
 from balsad.balsadm.backup.formats.packing import AGE, GZIP, ZSTD, OtherKeyError, UnreadableError, unpack
 from balsad.balsadm.backup.formats.segment import (
-    FOLDER,
+    SEGMENTS_PREFIX,
     Moment,
     NewerFormatError,
     Segment,
@@ -136,7 +136,7 @@ class ChangeStore:
     ) -> None:
         self._unwritten_entry = entry
         self.target = target
-        self.prefix = f"{FOLDER}{directory}/"
+        self.prefix = f"{SEGMENTS_PREFIX}{directory}/"
         self._identities = identities
         self._mark = mark
         self._candidates: dict[int, Candidate] = {}

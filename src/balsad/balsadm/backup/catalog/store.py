@@ -39,7 +39,7 @@ from balsad.balsadm.backup.formats.anchor import (
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
 from balsad.balsadm.backup.formats.manifest import Manifest
 from balsad.balsadm.backup.formats.observations import Delay, Observation, Record, parse_record
-from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Timeline, record_file
 from balsad.balsadm.backup.targets import Item, Target, put_exclusive, read_record
 from balsad.balsadm.base.ahead import in_order
@@ -138,7 +138,7 @@ def _read_directories(
         # The first mark may have been written during the listing.
         has_mark = listed_directories.get(timeline.directory, SegmentDirectory()).mark
         if timeline.id in ids_with_changes and not has_mark and timeline.directory not in archive.skipped:
-            listed_directories |= _directories(archive.target.list(f"{FOLDER}{timeline.directory}/"))
+            listed_directories |= _directories(archive.target.list(f"{SEGMENTS_PREFIX}{timeline.directory}/"))
     parents = {timeline.parent for timeline in timelines}
     ended = {timeline.directory for timeline in timelines if timeline.id in parents}
     return {
@@ -151,7 +151,7 @@ def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
     """Apply the records of damaged files to a timeline."""
     if not archive.damage.files:
         return stored
-    directory = f"{FOLDER}{stored.timeline.directory}/"
+    directory = f"{SEGMENTS_PREFIX}{stored.timeline.directory}/"
     backups = {backup.name for backup in stored.backups} | {entry.name for entry in stored.entries}
     prefixes = (directory, record_file(stored.timeline.sequence), *(f"{name}/" for name in backups))
     sizes = {item.name: item.size for item in archive.items if item.name in archive.damage.files}
@@ -218,8 +218,8 @@ def _directories(items: Iterable[Item]) -> dict[str, SegmentDirectory]:
     segments: dict[str, list[Segment]] = {}
     marks: dict[str, int] = {}
     for item in items:
-        if item.name.startswith(FOLDER):
-            directory, _, name = item.name.removeprefix(FOLDER).partition("/")
+        if item.name.startswith(SEGMENTS_PREFIX):
+            directory, _, name = item.name.removeprefix(SEGMENTS_PREFIX).partition("/")
             if segment := parse_name(name, item.size):
                 segments.setdefault(directory, []).append(segment)
             elif match := _MARK.fullmatch(name):

@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 
 from balsad.base.wire import WireError, read_uvarint, skip_field, to_int64, uvarint, varint
 
-FOLDER: Final = "changes/"
+SEGMENTS_PREFIX: Final = "changes/"
 FORMAT: Final = 1
 HEAD: Final = b"\xa0\x06" + uvarint(FORMAT)
 """What each segment begins with."""

@@ -25,7 +25,7 @@ from balsad.balsadm.backup.catalog.segment_store import (
     SegmentGoneError,
     SegmentKeyError,
 )
-from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
 from balsad.balsadm.backup.verification.restore import OtherHistoryError, build
 from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.backup.verification.verify import verified_hash
@@ -128,7 +128,7 @@ def missing_segments(archive: Archive, stored: StoredTimeline) -> Failures:
     segments = stored.listed_segments
     if not segments:
         return []
-    directory = f"{FOLDER}{stored.timeline.directory}/"
+    directory = f"{SEGMENTS_PREFIX}{stored.timeline.directory}/"
     damaged = (parse_name(file.removeprefix(directory), 0) for file in archive.damage.files)
     missing = gaps([*segments, *filter(None, damaged)], segments[0].first, stored.segments_end)
     return [("changes-gap", {"first": gap.first, "last": gap.last}) for gap in missing]

@@ -11,7 +11,7 @@ from balsad.balsadm.backup.catalog.segment_store import MARKS, SegmentEncryptedE
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed
 from balsad.balsadm.backup.formats.generations import policy_prefix
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
-from balsad.balsadm.backup.formats.segment import FOLDER, Segment
+from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment
 from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
 from balsad.balsadm.base.problem import BackupDamaged, PartMissing, PartUnreadable
@@ -80,7 +80,7 @@ def _small_files(archive: Archive, history: ClusterHistory) -> Iterator[tuple[st
         for file in backup.files:
             if file.endswith(".json") and file != FILE_NAME:
                 yield f"{backup.name}/{file}", parse_json
-    marks = (f"{FOLDER}{stored.timeline.directory}/{MARKS}" for stored in history.timelines)
+    marks = (f"{SEGMENTS_PREFIX}{stored.timeline.directory}/{MARKS}" for stored in history.timelines)
     prefixes = (policy_prefix(history.name), *marks)
     for item in archive.items:
         if item.name.startswith(prefixes):
