@@ -1,12 +1,16 @@
 """The last line of a repair confirms the backups only if they are those of the repaired cluster."""
 
+import os
 import socket
 import time
+from types import SimpleNamespace
 
 import pytest
 
 from balsad.balsadm.backup.formats.guard_records import GuardRecord, RecordWriter, Role
+from balsad.balsadm.cli.repair.rebuild import advise_protection
 from balsad.balsadm.cli.repair.reporting import say_backups
+from balsad.balsadm.guard import state
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.guard_process import guard_context
@@ -37,3 +41,24 @@ def test_a_guard_without_a_cluster_id_counts_once_the_target_has_this_cluster(tm
         assert balsadm("backup", "run", "--no-restore-test").code == 0
         assert "Backups continue" in last_line()
         assert "has not resumed" in last_line(Role.FAILING)
+
+
+def test_a_restore_advises_protect_only_if_no_guard_runs_on_this_machine(tmp_path, monkeypatch, capfd):
+    (tmp_path / "clusters.toml").write_text('[clusters.prod]\nendpoints = ["http://127.0.0.1:1"]\n')
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+
+    def advice():
+        context = guard_context()
+        advise_protection(context, SimpleNamespace(backup="latest"))
+        context.output.finish()
+        context.output.console.flush()
+        context.session.close()
+        return capfd.readouterr().out
+
+    assert "balsadm protect" in advice()
+    lock = state.lock(state.path_of(state.AlertState, "prod"))
+    try:
+        assert advice() == ""
+    finally:
+        os.close(lock)

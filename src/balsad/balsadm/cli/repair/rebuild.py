@@ -19,6 +19,7 @@ from balsad.balsadm.cli.repair.restore_report import written_scripts
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.guard import state
 from balsad.balsadm.history.opening.sources import OpenedSource
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.history.opening.verifier import prepared_source
@@ -75,9 +76,12 @@ def action_of_flags(context: Context, kind: type[Rebuild], source: str) -> Rebui
 
 def advise_protection(context: Context, origin: RestoreOrigin) -> None:
     """After a restore, say how to set up backups, unless this machine has them."""
-    known = context.session.connection.cluster
-    if known is None or not any(installed_jobs(known)):
-        context.output.say("protect.after-restore" if origin.backup else "recover.backups-unknown")
+    connection = context.session.connection
+    if connection.cluster is not None:
+        has_running_guard = state.is_locked(state.path_of(state.AlertState, connection.title))
+        if has_running_guard or any(installed_jobs(connection.cluster)):
+            return
+    context.output.say("protect.after-restore" if origin.backup else "recover.backups-unknown")
 
 
 def members_flag(context: Context) -> Membership:
