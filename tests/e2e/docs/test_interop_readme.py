@@ -59,8 +59,8 @@ def test_the_repair_prints_the_documented_output(tmp_path: Path) -> None:
 
 
 def _stable_lines(output: str) -> list[str]:
-    """Without what differs between runs: paths, and the guard's last report."""
-    lines = re.sub(r"/\S+", "", output).splitlines()
+    """Without what differs between runs: paths, member IDs, and the guard's last report."""
+    lines = re.sub(r"/\S+|\b[0-9a-f]{12,16}\b", "", output).splitlines()
     return [line for line in lines if line and not line.startswith("Backups ")]
 
 

@@ -67,7 +67,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.moment-named": "To include them, restore `latest` or use `balsadm restore --at TIME` instead of a backup name.",
     "restore.loss-accepted": "Not included: revisions {first} to {last}, whose files are missing or unusable.",
     "restore.timeline-current": "Timeline {timeline}, the current one.",
-    "restore.timeline-earlier": "Timeline {timeline}, an earlier one.",
+    "restore.timeline-earlier": "The data is from timeline {timeline}, a history of the cluster that has since been replaced.",
     "restore.empty-timeline-skipped": "Skipped timeline {timeline}: it holds only an empty cluster.",
     "restore.earlier-timeline-longer": "The earlier timeline {previous} reached revision {previous_revision} before the cluster continued as timeline {timeline}. To restore that history instead, add --timeline {previous}.",
     "restore.other-base": "The backup {name} is damaged or failed verification. Using {other} and the changes after it instead.",

@@ -67,7 +67,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.moment-named": "如需包含它们，请恢复 `latest`，或用 `balsadm restore --at TIME` 代替备份名称。",
     "restore.loss-accepted": "不包含修订版本 {first} 至 {last}：其文件缺失或不可用。",
     "restore.timeline-current": "时间线 {timeline}（当前）。",
-    "restore.timeline-earlier": "时间线 {timeline}（较早）。",
+    "restore.timeline-earlier": "数据来自时间线 {timeline}，集群的这段历史后来已被取代。",
     "restore.empty-timeline-skipped": "已跳过时间线 {timeline}：其中只有一个空集群。",
     "restore.earlier-timeline-longer": "较早的时间线 {previous} 曾到达修订版本 {previous_revision}，之后集群以时间线 {timeline} 继续。如要恢复那段历史，请加上 --timeline {previous}。",
     "restore.other-base": "备份 {name} 已损坏或未通过验证。改用 {other} 及其后的变更。",
