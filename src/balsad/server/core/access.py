@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 GATEWAY_MARK: Final = b"grpcgateway-accept"
 """Metadata that marks a call as forwarded by a JSON gateway."""
 CERTIFIED_MAX: Final = 10_000
+"""The number of cached identities of client certificates."""
 _BEARER: Final = b"Bearer "
 
 _Waiting = tuple[int, float, "Call", Callable[[], None]]
@@ -142,8 +143,13 @@ class Access:
         ready: list[_Waiting] = []
         waiting: list[_Waiting] = []
         for waiter in self._waiting:
-            if not waiter[2].closed:
-                (ready if waiter[0] <= applied or waiter[1] <= now else waiting).append(waiter)
+            index, deadline, call, _ = waiter
+            if call.closed:
+                continue
+            if index <= applied or deadline <= now:
+                ready.append(waiter)
+            else:
+                waiting.append(waiter)
         self._waiting = waiting
         for _, _, call, proceed in ready:
             try:

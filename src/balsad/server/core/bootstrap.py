@@ -94,6 +94,7 @@ class Booted:
     cluster: Cluster
     tree: V2Store
     is_new: bool
+    """Whether this start has created the log."""
     members_from_db: bool = False
     """Whether the members are those of the db, which is newer than the snapshot."""
     remotes: Sequence[Member] = ()
@@ -376,6 +377,7 @@ def _recover_cluster(
 
 def _may_lack_db(env: Env, data_dir: DataDir) -> bool:
     """Whether the log is acceptable without a db, as after a crash before the first commit: then nothing is lost."""
+    # Every new log begins with an empty snapshot record; a further one is a real snapshot, which needs the db.
     return not valid_snapshot_entries(env.disk, data_dir.wal)[1:]
 
 

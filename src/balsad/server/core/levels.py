@@ -96,7 +96,9 @@ def held_down_by(cluster: Cluster, others: Iterable[str | None]) -> str:
         return ""
     known = [Version.parse(text).minor_only() for text in others if text is not None]
     newer = [version for version in known if version > cluster.version]
-    return level_for(min(newer).minor).name if newer and min(known) >= cluster.version else ""
+    if not newer or min(known) < cluster.version:
+        return ""
+    return level_for(min(newer).minor).name
 
 
 def warn_if_held_down(cluster: Cluster, others: Iterable[str | None]) -> None:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _ESCAPES: Final = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
 _C1_LAST: Final = 0x9F
 _OLD: Final = 6
+"""A minor release with the format before 3.7."""
 
 # Unlike etcd's, the text is cut: keys are quoted byte by byte, and all other requests wait meanwhile.
 KEY_BYTES_MAX: Final = 1024
@@ -72,8 +73,9 @@ def _put(request: rpc_pb2.PutRequest) -> str:
 
 
 def _with_size(before: Message, size: int, behind: Message) -> str:
-    """A format that only logs have, the same in every release."""
-    return f"{_text(before, _OLD)}{f'value_size:{size} ' if size else ''}{_text(behind, _OLD)}"
+    """The fields before and behind a value, with its size in its place. The format is the same in every release."""
+    size_field = f"value_size:{size} " if size else ""
+    return _text(before, _OLD) + size_field + _text(behind, _OLD)
 
 
 def _txn(request: rpc_pb2.TxnRequest, minor: int) -> str:

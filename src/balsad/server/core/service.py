@@ -104,7 +104,8 @@ class Service:
             # A put that is not kept is read again from its entry. A follower reads every put from the entry that its
             # leader sends back.
             driver = self.driver
-            kept = request if driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX) else None
+            is_kept = driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX)
+            kept = request if is_kept else None
             self._propose_plain(_PUT_FIELD, raw, Pending(0, call, None, PLAIN_PUT, kept))
 
     def txn(self, call: Call, raw: bytes, request: Txn) -> None:
@@ -112,8 +113,9 @@ class Service:
         if request.cost >= self._quota.bytes_left and not self._fits_quota(request.cost, call):
             return
         pending = Pending(0, call, None, PLAIN_TXN, request)
-        if (request.has_ranges or not request.is_flat or self._auth.enabled) and not self._cluster.is_alone:
-            hazards = find_hazards(request) if request.has_ranges or not request.is_flat else 0
+        may_have_hazards = request.has_ranges or not request.is_flat
+        if (may_have_hazards or self._auth.enabled) and not self._cluster.is_alone:
+            hazards = find_hazards(request) if may_have_hazards else 0
             self._propose_txn(call, raw, pending, hazards)
         else:
             self._propose_plain(_TXN_FIELD, raw, pending)

@@ -29,14 +29,17 @@ log = logging.getLogger(__name__)
 
 
 def snapshot_db_if_ahead(files: Files, wal: Wal, replay: Replay, tree: V2Store, cluster: Cluster, last: int) -> bool:
-    """Returns whether a snapshot was written; the log must then be read again.
+    """Record the db as a snapshot if it is ahead of the repaired log and this is the only member.
+
+    Returns whether a snapshot was written; the log must then be read again.
 
     `tree` is that of the last snapshot, `cluster` an empty one with this member's ID, `last` the log's last index.
     """
     backend = files.backend
     if consistent_index(backend) <= last or not files.disk.exists(f"{wal.segment_paths[-1]}.broken"):
         return False
-    if [key.decode() for key, _ in backend.scan(schema.MEMBERS, b"", None)] != [format_id(cluster.local_id)]:
+    member_ids = [key.decode() for key, _ in backend.scan(schema.MEMBERS, b"", None)]
+    if member_ids != [format_id(cluster.local_id)]:
         return False
     requests = (request_in(entry.data) for entry in replay.entries if entry.type == EntryType.NORMAL and entry.data)
     if not tree.holds_only_cluster() or any(entry is not None and is_of_clients(entry) for entry in requests):
@@ -51,7 +54,8 @@ def snapshot_db_if_ahead(files: Files, wal: Wal, replay: Replay, tree: V2Store, 
     snapshot = Snapshot(index, db_term or term, conf_state_of(cluster), save(members))
     files.snapshotter.save(snapshot)
     wal.save_snapshot(WalSnapshot(index, snapshot.term, snapshot.conf_state))
-    wal.save(HardState(term, state.vote if term == state.term else 0, index), [])
+    vote = state.vote if term == state.term else 0
+    wal.save(HardState(term, vote, index), [])
     wal.sync()
     log.warning(
         "the repaired WAL ends before the backend; continuing from the backend",

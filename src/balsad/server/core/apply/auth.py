@@ -63,8 +63,8 @@ class AuthApplier:
     # Permission for keys. All methods raise RequestError, and none while authentication is off.
 
     def check_txn(self, who: Identity, txn: Txn) -> None:
-        for compare in txn.compares:
-            self.store.check_range(who, compare[2], compare[5])
+        for _, _, key, _, _, range_end in txn.compares:
+            self.store.check_range(who, key, range_end)
         for branch in (txn.success, txn.failure):
             for operation in branch:
                 self.check_operation(who, operation)
@@ -102,11 +102,10 @@ class AuthApplier:
         if grants is None or who.revision != store.revision:
             return False
         if not grants.is_root:
-            for operation in txn.success + txn.failure:
-                kind = operation[0]
-                if kind == GET and not grants.may_read(operation[1], b""):
+            for kind, key, _, _, _, _, request in txn.success + txn.failure:
+                if kind == GET and not grants.may_read(key, b""):
                     return False
-                if kind == RANGE and not grants.may_read(operation[1], operation[6].range_end):
+                if kind == RANGE and not grants.may_read(key, request.range_end):
                     return False
         return True
 

@@ -4,6 +4,15 @@ The backend already holds the changes of entries up to `consistent_index`, so af
 again. The v2 tree is kept in memory and needs every entry again. Checks, in this order: alarm CORRUPT, alarm NOSPACE,
 permission, quota.
 
+`Applier.apply` takes an entry by one of three paths:
+
+    `_apply_run`     consecutive puts, or txns, while no alarm is enforced: the fast path
+    `_apply_entry`   any other entry, one at a time
+    `step`           a *long* entry (`long_writes`), one slice in each event-loop iteration
+
+Throughout, `field` names the request's field in InternalRaftRequest, `is_new` means that the backend lacks the entry,
+and `is_awaited` that a client of this member waits for the response.
+
 Source: etcd server/etcdserver/server.go (applyEntryNormal), apply.go.
 """
 
@@ -52,6 +61,7 @@ if TYPE_CHECKING:
     from balsad.server.core.protocols import ApplyListener
 
 _WITHOUT_EFFECT: Final = frozenset(("range", "auth_user_get", "auth_role_get", "auth_status"))
+"""Requests that change nothing, so only the member that has to respond applies them."""
 # First bytes of puts, deletes and transactions: those that the backend holds already need not be decoded. At a start
 # these may be a hundred thousand.
 _IN_THE_BACKEND: Final = b"\x22\x2a\x32"

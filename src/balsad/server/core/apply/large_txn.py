@@ -1,4 +1,7 @@
-"""A transaction with very many operations or keys as a long write: see `long_writes`."""
+"""Applies a transaction with very many operations or keys in slices, so that the member keeps serving meanwhile.
+
+It is one kind of long write: see `long_writes`, which calls it.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,11 @@ def apply_large_txn(
     minor: int,
     is_awaited: bool,
 ) -> Work:
-    """The txn must be certain to fit the quota. If the work is abandoned, none of it becomes visible."""
+    """Apply the txn for the user `who`; yields b"" after each slice, and finally the response or the refusal.
+
+    The txn must be certain to fit the quota. If the work is abandoned, none of it becomes visible.
+    `minor` is the emulated release, 7 for 3.7. `is_awaited`: a client of this member waits for the response.
+    """
     write = store.write_apart()
     lessor.begin_long_write()
 

@@ -104,13 +104,15 @@ class LongWrites:
         )
 
     def is_long_txn(self, txn: Txn) -> bool:
+        """Whether the txn must be applied in slices. Adds its keys, of all branches, to `batch_keys`."""
         keys = 0
         level = [txn]
         for _ in range(_DEPTH_MAX):
             nested: list[Txn] = []
             for inner in level:
                 for compare in inner.compares:
-                    keys += self._cost(compare[2], compare[5], reads_values(compare))
+                    _, _, key, _, _, end = compare
+                    keys += self._cost(key, end, reads_values(compare))
                 for kind, key, end, _, _, wants_previous, request in inner.success + inner.failure:
                     if kind == DELETE:
                         keys += self._cost(key, end, wants_previous)
@@ -124,12 +126,15 @@ class LongWrites:
         return False
 
     def _exceeds(self, keys: int, keys_min: int) -> bool:
+        """Add `keys` to the batch; returns whether the batch has reached `keys_min` with them."""
         self.batch_keys += keys
         return keys > 0 and self.batch_keys >= keys_min
 
     def _cost(self, key: bytes, end: bytes, with_values: bool) -> int:
         """The work for the live keys of a range, in keys with small values."""
-        return self._store.index.count(key, end) * (self._value_cost() if with_values else 1) if end else 0
+        if not end:
+            return 0
+        return self._store.index.count(key, end) * (self._value_cost() if with_values else 1)
 
     def _range_cost(self, request: rpc_pb2.RangeRequest) -> int:
         store = self._store
@@ -139,7 +144,7 @@ class LongWrites:
         return min(keys, fetched(request) or keys) * self._value_cost()
 
     def _value_cost(self) -> int:
-        """An estimate, from the average size of a row."""
+        """The work for reading one value, in keys with small values: an estimate from the average size of a row."""
         store = self._store
         rows = store.key_count + store.current_revision - max(0, store.compact_revision)
         return 1 + self._backend.size // (max(rows, 1) * _ROW_BYTES)
@@ -182,6 +187,7 @@ def delete_range(
     at_once: int,
     is_awaited: bool,
 ) -> Work:
+    """Delete a range, `at_once` keys in each slice. Previous values are read only if the response `is_awaited`."""
     key, end = request.key, request.range_end
     write = store.write_apart()
     lessor.begin_long_write()
@@ -216,6 +222,7 @@ def _first_values(store: Store, key: bytes, end: bytes, count: int) -> list[byte
 
 
 def revoke(store: Store, lessor: Lessor, header: HeaderBytes, lease_id: int, at_once: int) -> Work:
+    """Revoke a lease and delete its keys in order, `at_once` in each slice."""
     lease = lessor.lookup(lease_id)
     if lease is None:
         raise LeaseNotFoundError

@@ -42,6 +42,7 @@ class WriteReader:
         """
         if len(data) < 16 or data[0] != tag:
             return None
+        # The request's size, a varint of up to three bytes. It is decoded inline, because this runs for every entry.
         size = data[1]
         start = 2
         if size > 127:
@@ -55,7 +56,7 @@ class WriteReader:
                 size += (high << 14) - 16384
                 start = 4
         end = start + size
-        id_at = end + 4
+        id_at = end + 4  # after the header's tag (a2 06), its size, and the id's tag (08)
         # The id has more than two bytes, and the header's size takes one.
         if not 3 <= len(data) - id_at <= 126 or data[id_at] < 128 or data[id_at + 1] < 128:
             return None
@@ -73,8 +74,9 @@ class WriteReader:
             if len(self._rests) >= _RESTS_MAX:
                 self._rests.clear()
             self._rests[rest] = parsed
-        request_id = parsed[0] << 14 | (data[id_at + 1] & 127) << 7 | data[id_at] & 127
-        return request_id, request, parsed[1]
+        id_high, who = parsed
+        request_id = id_high << 14 | (data[id_at + 1] & 127) << 7 | data[id_at] & 127
+        return request_id, request, who
 
 
 def _read_rest(rest: bytes) -> tuple[int, Identity] | None:
@@ -85,4 +87,7 @@ def _read_rest(rest: bytes) -> tuple[int, Identity] | None:
     except (WireError, DecodeError):
         return None
     who = Identity(header.username, header.auth_revision) if end < len(rest) else ANONYMOUS
-    return None if id_high >> 50 or rest[end:] != who.fields else (id_high, who)
+    exceeds_64_bits = id_high >> (64 - 14) != 0
+    if exceeds_64_bits or rest[end:] != who.fields:
+        return None
+    return id_high, who

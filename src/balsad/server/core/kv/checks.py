@@ -51,16 +51,16 @@ def check_sorting(request: rpc_pb2.RangeRequest) -> None:
 
 
 def check_operation(operation: Operation) -> None:
-    """Check an operation other than a nested txn: its key, and the fields of a KEEP."""
-    kind = operation[0]
+    """Check an operation other than a nested txn: its key, and that a put sets nothing that it keeps."""
+    kind, key, _, value_field, lease, _, keeps = operation
     if kind == NOTHING:
         raise KeyNotFoundError
-    if not operation[1]:
+    if not key:
         raise EmptyKeyError
     if kind == KEEP:
-        if operation[6] & KEEPS_VALUE and operation[3]:
+        if keeps & KEEPS_VALUE and value_field:
             raise ValueProvidedError
-        if operation[6] & KEEPS_LEASE and operation[4]:
+        if keeps & KEEPS_LEASE and lease:
             raise LeaseProvidedError
 
 
@@ -84,19 +84,20 @@ def check_txn(txn: Txn, operations_max: int, checks_sorting: bool = False, depth
 
 
 def _check_operations(txn: Txn, operations_max: int, checks_sorting: bool, depth: int) -> None:
-    for compare in txn.compares:
-        if not compare[2]:
+    for _, _, key, _, _, _ in txn.compares:
+        if not key:
             raise EmptyKeyError
     left = operations_max - max(len(txn.compares), len(txn.success), len(txn.failure))
     for branch in (txn.success, txn.failure):
         for operation in branch:
-            if operation[0] == TXN:
+            kind, _, _, _, _, _, request = operation
+            if kind == TXN:
                 if depth == NESTED_MAX:
                     # Every restart must be able to read the entry from the log.
                     raise InternalError(NESTED_TOO_DEEP)
                 checkpoint()
-                check_txn(operation[6], left, checks_sorting, depth + 1)
+                check_txn(request, left, checks_sorting, depth + 1)
                 continue
             check_operation(operation)
-            if checks_sorting and operation[0] == RANGE:
-                check_sorting(operation[6])
+            if checks_sorting and kind == RANGE:
+                check_sorting(request)

@@ -264,11 +264,16 @@ _HOLDS: Final[tuple[tuple[bool, ...], ...]] = (
     (True, True, True),  # ANY
 )
 """Whether a compare holds, indexed by its result and then by the order of the stored and given values (0, 1 or -1)."""
+_META_POSITIONS: Final = (3, 2, 0)
+"""The position in a KeyMeta of the number that a compare reads, indexed by its target: VERSION, CREATE, MOD."""
 
 
 def _number(meta: KeyMeta, target: int) -> int:
     """The number that a compare of MOD, VERSION or CREATE reads."""
-    return meta[0] if target == MOD else meta[3] if target == VERSION else meta[2]
+    mod_revision, _, create_revision, version = meta
+    if target == MOD:
+        return mod_revision
+    return version if target == VERSION else create_revision
 
 
 def _evaluate_compares(store: Store, compares: list[Compare]) -> int:
@@ -307,6 +312,7 @@ def _evaluate_compares(store: Store, compares: list[Compare]) -> int:
 
 
 def _holds_for_all(store: Store, compare: Compare) -> bool:
+    """Whether a compare with a range end holds for every key of its range."""
     is_empty = True
     for keys, metas in sliced.scan(store, compare[2], compare[5], store.current_revision):
         if not keys:
@@ -340,9 +346,10 @@ def holds_for(compare: Compare, kvs: list[bytes], metas: list[KeyMeta]) -> bool:
     if target == LEASE:
         numbers = set(map(lease_of, kvs))
     elif target < VALUE:
-        numbers = set(map(itemgetter(0 if target == MOD else 3 if target == VERSION else 2), metas))
+        numbers = set(map(itemgetter(_META_POSITIONS[target]), metas))
     # For a range without keys all numbers are 0.
     numbers = numbers or {0}
+    # Each order (equal, greater, less) must either be allowed or not occur.
     return (
         (holds[0] or number not in numbers)
         and (holds[1] or max(numbers) <= number)
@@ -414,6 +421,8 @@ def _write_all(store: Store, txn: WriteTxn, operations: list[Operation], parts: 
     revision = -1
     inner = b""
     for operation in operations:
+        # For a nested txn, `flag` is whether it succeeded and `request` its chosen operations: see `_choose`.
+        # Otherwise `flag` is prev_kv. `field` is the key field of a put, or the range end of a delete.
         kind, key, field, value_field, lease, flag, request = operation
         if kind == PUT:
             previous = txn.get(key) if flag else None

@@ -32,7 +32,8 @@ def find_hazards(txn: Txn) -> int:
     """The flags above for a txn with writes. All branches count: which one runs is decided when it is applied."""
     hazards = NAMES_REVISION if names_revision(txn) else 0
     if not txn.is_flat:
-        hazards |= _scan(txn, None, False)[0]
+        inner_hazards, _ = _scan(txn, deleted_from=None, is_nested=False)
+        hazards |= inner_hazards
     return hazards
 
 
@@ -47,15 +48,15 @@ def _scan(txn: Txn, deleted_from: bytes | None, is_nested: bool) -> tuple[int, b
     for branch in (txn.success, txn.failure):
         start = deleted_from
         for operation in branch:
-            kind, key = operation[0], operation[1]
-            if kind == DELETE and operation[2] == OPEN_END:
+            kind, key, range_end, _, _, _, request = operation
+            if kind == DELETE and range_end == OPEN_END:
                 start = key if start is None else min(start, key)
             elif kind == KEEP and start is not None and key >= start:
                 hazards |= KEEPS_DELETED
-            elif kind == RANGE and is_nested and not 0 <= operation[6].sort_target <= rpc_pb2.RangeRequest.VALUE:
+            elif kind == RANGE and is_nested and not 0 <= request.sort_target <= rpc_pb2.RangeRequest.VALUE:
                 hazards |= UNKNOWN_SORT_TARGET
             elif kind == TXN:
-                inner, start = _scan(operation[6], start, True)
+                inner, start = _scan(request, start, is_nested=True)
                 hazards |= inner
         if start is not None:
             least = start if least is None else min(least, start)
@@ -78,7 +79,7 @@ def revision_checks(txn: Txn) -> rpc_pb2.TxnRequest | None:
 
 def _counts_at_revisions(branch: list[Operation]) -> list[rpc_pb2.RequestOp]:
     keys: dict[int, bytes] = {
-        operation[6].revision: operation[1] for operation in branch if operation[0] == RANGE and operation[6].revision
+        request.revision: key for kind, key, _, _, _, _, request in branch if kind == RANGE and request.revision
     }
     if not keys:
         return []

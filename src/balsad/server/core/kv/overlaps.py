@@ -48,16 +48,16 @@ class _Branch:
         self.nested: list[tuple[_Branch, _Branch]] = []
         self.size = len(operations)
         for operation in operations:
-            kind = operation[0]
+            kind, key, range_end, _, _, _, request = operation
             if kind == PUT or kind == KEEP:  # noqa: SIM109 - a tuple would be built each time
-                self.puts.append(operation[1])
+                self.puts.append(key)
             elif kind == DELETE:
                 # The open end b"\0" is taken literally, so a put in such a range passes. etcd does the same, and
                 # clients rely on it for "delete everything, then put".
-                self.deletes.append((operation[1], operation[2] or operation[1] + b"\0"))
+                self.deletes.append((key, range_end or key + b"\0"))
             elif kind == TXN:
                 checkpoint()
-                txn: Txn = operation[6]
+                txn: Txn = request
                 success, failure = _Branch(txn.success, all_keys), _Branch(txn.failure, all_keys)
                 self.nested.append((success, failure) if success.size <= failure.size else (failure, success))
                 self.size += success.size + failure.size

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from balsad.server.mvcc.write_txn import WriteTxn
     from balsad.server.proto import rpc_pb2
 
+# The values of RangeRequest's `sort_order` and `sort_target`.
 _NONE, _ASCEND, _DESCEND = 0, 1, 2
 DESCEND: Final = _DESCEND
 BY_KEY: Final = 0
@@ -150,11 +151,11 @@ def pass_filters(
     max_create, min_create = request.max_create_revision, request.min_create_revision
     keep = [
         at
-        for at, meta in enumerate(metas)
-        if not (max_mod and meta[0] > max_mod)
-        and not (min_mod and meta[0] < min_mod)
-        and not (max_create and meta[2] > max_create)
-        and not (min_create and meta[2] < min_create)
+        for at, (mod, _, create, _) in enumerate(metas)
+        if not (max_mod and mod > max_mod)
+        and not (min_mod and mod < min_mod)
+        and not (max_create and create > max_create)
+        and not (min_create and create < min_create)
     ]
     return [kvs[at] for at in keep], [metas[at] for at in keep]
 
@@ -177,7 +178,7 @@ def sort_keys_of(target: int, kvs: list[bytes], metas: list[KeyMeta]) -> list[An
     """The sort keys of the rows; None if they stay in the order of their keys."""
     if target == _VALUE:
         return [value_of(kv) for kv in kvs]
-    place = {_VERSION: 3, _CREATE: 2, _MOD: 0}.get(target)
+    place = {_VERSION: 3, _CREATE: 2, _MOD: 0}.get(target)  # in a KeyMeta: (mod, sub, create, version)
     return None if place is None else [meta[place] for meta in metas]
 
 

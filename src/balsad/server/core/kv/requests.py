@@ -56,6 +56,7 @@ RANGE: Final = 0
 KEEP: Final = 1
 """A put that keeps the previous value or lease of its key."""
 NOTHING: Final = 2
+"""A RequestOp without a request."""
 
 KEEPS_VALUE: Final = 1
 KEEPS_LEASE: Final = 2
@@ -106,7 +107,8 @@ class Txn:
         self.lacks_key = False  # a compare or an operation has no key
         self.may_scan = False  # it has a key range or a nested txn, so the stored data may decide its work
         for compare in compares:
-            if compare[5]:
+            range_end = compare[5]
+            if range_end:
                 self.may_scan = True
         self._add_up(success)
         if failure:
@@ -119,6 +121,7 @@ class Txn:
         return fields == (other.compares, other.success, other.failure)
 
     def _add_up(self, operations: list[Operation]) -> None:
+        """Update the flags and the cost with the operations of one branch."""
         cost = puts = deletes = 0
         for operation in operations:
             kind = operation[0]
@@ -189,7 +192,9 @@ def txn_of(message: rpc_pb2.TxnRequest) -> Txn:
     success = _convert_operations(message.success)
     failure = _convert_operations(message.failure)
     txn = Txn(compares, success, failure)
-    txn.lacks_key = not (all(map(itemgetter(2), compares)) and all(map(itemgetter(1), success + failure)))
+    compared_keys = map(itemgetter(2), compares)
+    operation_keys = map(itemgetter(1), success + failure)
+    txn.lacks_key = not (all(compared_keys) and all(operation_keys))
     return txn
 
 

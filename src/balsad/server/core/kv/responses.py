@@ -2,6 +2,16 @@
 
 Between two responses of a member only the revision in the header differs (and the term, after an election), so the rest
 is made once. Stored KeyValues go into a response as they are.
+
+The byte literals are protobuf tags: 8 times the field's number, plus 2 if a length follows.
+
+    ResponseHeader        08 cluster_id   10 member_id   18 revision   20 raft_term
+    RangeResponse         0a header   12 kvs         18 more        20 count
+    PutResponse           0a header   12 prev_kv
+    DeleteRangeResponse   0a header   10 deleted     1a prev_kvs
+    TxnResponse           0a header   10 succeeded   1a responses
+
+`MORE` and `LAST` are tables of varint bytes for 14 bits of a number: bits that more follow, and the last ones.
 """
 
 from __future__ import annotations

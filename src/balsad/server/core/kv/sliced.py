@@ -87,7 +87,8 @@ def read_range(store: Store, txn: WriteTxn, request: rpc_pb2.RangeRequest) -> li
     count = 0
     for found_keys, found_metas in scan(store, request.key, request.range_end, revision):
         count += len(found_keys)
-        if not request.count_only and not 0 < limit <= len(keys):
+        has_enough = 0 < limit <= len(keys)
+        if not request.count_only and not has_enough:
             found_keys, found_metas = pass_filters(request, found_keys, found_metas)
             keys += found_keys
             metas += found_metas
@@ -114,13 +115,15 @@ def read_range(store: Store, txn: WriteTxn, request: rpc_pb2.RangeRequest) -> li
 def _sort(
     store: Store, request: rpc_pb2.RangeRequest, keys: list[bytes], metas: list[KeyMeta]
 ) -> tuple[list[bytes], list[KeyMeta]]:
-    """Equal rows stay in the order of their keys, in both directions."""
+    """Sort the rows as the request asks. Equal rows stay in the order of their keys, in both directions."""
     target = request.sort_target
     direction = -1 if order_of(request) == DESCEND else 1
     rows: list[tuple[Any, int]] = []
     for at, meta in enumerate(metas):
         kvs = [store.look_up(keys[at], meta)] if target == rpc_pb2.RangeRequest.VALUE else []
-        rows.append(((sort_keys_of(target, kvs, [meta]) or [0])[0], direction * at))
+        sort_keys = sort_keys_of(target, kvs, [meta])
+        sort_key: Any = sort_keys[0] if sort_keys else 0
+        rows.append((sort_key, direction * at))  # the signed position breaks ties
         if not at % VALUES_AT_ONCE:
             checkpoint()
     sort = MergeSort(rows)

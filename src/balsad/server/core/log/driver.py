@@ -98,9 +98,9 @@ class Driver:
         self._snapshotter = booted.snapshotter
         self.applier = applier
         self.hard_state = booted.hard_state
-        self._written = booted.hard_state
+        self._written = booted.hard_state  # the last hard state that was passed to the WAL
         self.committed_index = booted.hard_state.commit
-        self.leader = 0
+        self.leader = 0  # the leader's member ID; 0 while there is none
         self.is_leader = False
         self.leader_changes = 0
         self.proposals_failed = 0
@@ -271,8 +271,8 @@ class Driver:
         late = overdue(self.waiting, self._clock.monotonic() - self._request_timeout_s)
         if not late:
             return
-        other = self.leader if not self.is_leader else 0
-        since = self.links.active_since(other) if other else None
+        remote_leader = self.leader if not self.is_leader else 0
+        since = self.links.active_since(remote_leader) if remote_leader else None
         held = {entry.context.id for entry in self._inbox.entries} | {pending.id for _, pending in self._changes}
         for pending in late:
             del self.waiting[pending.id]
@@ -329,9 +329,10 @@ class Driver:
             if self._may_have_ready and node.has_ready():
                 # With a slow disk, propose first: followers get the new commit index together with the new entries, and
                 # committed entries are applied during the save. With a fast disk, apply and respond first.
-                if self._inbox.entries and not self.wal.is_inline and node.leads and not node.commits_alone(node.term):
+                inbox = self._inbox
+                if inbox.entries and not self.wal.is_inline and node.leads and not node.commits_alone(node.term):
                     self._propose_gathered()
-                elif self._inbox.is_overdue and self._inbox.entries and (node.leads or not self._inbox.only_as_leader):
+                elif inbox.is_overdue and inbox.entries and (node.leads or not inbox.only_as_leader):
                     # Other members' entries may keep this one busy for any time.
                     self._propose_gathered()
             else:

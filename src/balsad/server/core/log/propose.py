@@ -32,7 +32,10 @@ PLAIN: Final = (PLAIN_PUT, PLAIN_TXN)
 class Pending:
     """A proposed request that waits for its result.
 
-    `request` is the decoded request, `identity` the user.
+    The result goes to `done` if that is given, otherwise to `call`. `id` is the request ID in the entry's header.
+    `field` is the request's field in InternalRaftRequest, one of the constants above, or "" for a v2 request or a
+    change of members. `request` is the decoded request, or None if it is read from the entry; `identity` is the user.
+    `born` is the monotonic time at which the driver received it.
     """
 
     __slots__ = ("born", "call", "done", "field", "id", "identity", "request")

@@ -32,9 +32,13 @@ RETRY_S: Final = 0.5
 ReadDone = Callable[[RequestError | None], None]
 _Reader = tuple[float, ReadDone, bool]
 """Deadline, callback, and whether it also waits until the index is applied."""
+_DEADLINE: Final = 0
+_NEEDS_APPLIED: Final = 2
 
 
 class _Round:
+    """The ReadIndex request in progress, and the reads that its response will confirm."""
+
     __slots__ = ("asked_at", "contexts", "readers")
 
     def __init__(self, readers: list[_Reader], asked_at: float) -> None:
@@ -102,8 +106,8 @@ class ReadIndex:
             if self._applied_index >= state.index:
                 _finish(current.readers, None)
             else:
-                self._confirmed.append((state.index, [reader for reader in current.readers if reader[2]]))
-                _finish([reader for reader in current.readers if not reader[2]], None)
+                self._confirmed.append((state.index, [reader for reader in current.readers if reader[_NEEDS_APPLIED]]))
+                _finish([reader for reader in current.readers if not reader[_NEEDS_APPLIED]], None)
 
     def on_applied(self, index: int) -> None:
         self._applied_index = index
@@ -168,8 +172,8 @@ class ReadIndex:
 
 def _without_overdue(readers: list[_Reader], now: float, late: list[_Reader]) -> list[_Reader]:
     """The readers that may still wait; the others are moved to `late`."""
-    late += [reader for reader in readers if reader[0] <= now]
-    return [reader for reader in readers if reader[0] > now]
+    late += [reader for reader in readers if reader[_DEADLINE] <= now]
+    return [reader for reader in readers if reader[_DEADLINE] > now]
 
 
 def _finish(readers: list[_Reader], error: RequestError | None) -> None:

@@ -38,6 +38,8 @@ class RequestIds:
         suffix = (self._suffix + 1) & _SUFFIX_MASK
         self._suffix = suffix
         request_id = self._prefix | suffix
+        # Consecutive ids differ only in their low 14 bits, the first two bytes of the varint, which `MORE` looks up.
+        # The bytes around them are cached: a2 06 is the tag of `header`, 08 that of its `ID`.
         if suffix >> 14 != self._high or more is not self._more:
             if request_id < 16384:
                 return request_id, id_field(request_id, more)

@@ -27,6 +27,7 @@ def why_late(
     `is_held`: it still waits for a leader. It can then never be applied, and the error says so: Go's clients retry a
     write only after this code. All other requests may still be applied.
 
+    `led_since`: when this member last learned of a new leader.
     `connected_since`: when the leader's connection began (0: there is none), None if this member leads or there is no
     leader.
 
@@ -34,7 +35,8 @@ def why_late(
     """
     if is_held:
         return DeadlineExceededError("context deadline exceeded")
-    if led_since - 2 * election_timeout_s < born < led_since:
+    was_made_during_election = led_since - 2 * election_timeout_s < born < led_since
+    if was_made_during_election:
         return TimeoutDueToLeaderFailError()
     if connected_since is not None and (not connected_since or connected_since > born):
         return TimeoutDueToConnectionLostError()

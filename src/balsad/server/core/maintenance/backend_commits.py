@@ -63,10 +63,10 @@ class BackendCommits:
         self._committed: list[Callable[[], None]] = []  # called after the commit in progress
         self._next: list[Callable[[], None]] = []  # called after the next commit
         self._next_begun: list[Callable[[], None]] = []  # called when it has begun
-        self._is_notifying = False
+        self._is_notifying = False  # whether the callbacks in `_committed` are being called
         self._held = False
         self._holder: Callable[[], None] | None = None  # called when commits are held back and none is in progress
-        self._bytes_max = 1 << 62
+        self._bytes_max = 1 << 62  # unlimited until `limit` is called
         self._put_bytes: Callable[[], int] = lambda: 0
         self._put_bytes_committed = 0
         self._on_full: Callable[[bool], None] = lambda is_full: None
@@ -97,6 +97,7 @@ class BackendCommits:
             self._on_full(is_full)
 
     def _arm(self) -> None:
+        """Between two commits: notify a caller of `hold`, begin a requested commit, or set the timer for the next."""
         if self._held:
             holder, self._holder = self._holder, None
             if holder is not None:

@@ -17,9 +17,11 @@ if TYPE_CHECKING:
 
 
 _BEHIND_S: Final = 0.002
+"""The shortest pause while deletions wait for a commit."""
 _INDEX_PAUSE_S: Final = 0.002
-"""The configured pause spares the disk. etcd makes none while it compacts its index."""
+"""The longest pause after a batch in the index, which needs no disk. etcd makes none there."""
 _FREED_MANY: Final = 500
+"""A batch that drops this many revisions from the index is followed by a garbage collection."""
 
 
 class Compactions:
@@ -115,7 +117,7 @@ class Compactions:
             if self._jobs:
                 self._timer = self._loop.call_later(0, self._step)
             finished_for = [done for waits_for, done in self._waiting if waits_for is job]
-            self._waiting = [pair for pair in self._waiting if pair[0] is not job]
+            self._waiting = [(waits_for, done) for waits_for, done in self._waiting if waits_for is not job]
             for done in finished_for:
                 # After the response not even a crash may bring deleted revisions back.
                 self._commits.commit_then(done)

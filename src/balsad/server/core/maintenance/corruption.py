@@ -63,8 +63,8 @@ class CorruptionChecks:
         self._cluster = cluster
         self._store = store
         self._ask = ask
-        self._checked_revision = 0
-        self._doubted_revision = 0
+        self._checked_revision = 0  # the newest compaction whose hash all members have confirmed
+        self._doubted_revision = 0  # a compaction without a quorum for one hash, which is compared once more
         self._previous_responses: dict[int, HashKv] = {}
         # Checks in progress. A check takes as long as the slowest peer; the next of the same kind is skipped meanwhile.
         # Kinds do not exclude each other: with the same interval both begin at the same moment, each time.
@@ -180,7 +180,9 @@ class CorruptionChecks:
                 if not isinstance(response, Exception) and response.compact_revision == own.compact_revision
             ]
             suspects = minority([(self._cluster.local_id, own.hash), *same], len(responses) + 1)
-            if suspects == [0] and len(same) < len(responses) and own.revision != self._doubted_revision:
+            lacks_quorum = suspects == [0]
+            lacks_responses = len(same) < len(responses)
+            if lacks_quorum and lacks_responses and own.revision != self._doubted_revision:
                 # A member's compaction may not be finished yet: try again in a minute. (etcd does not wait.)
                 self._doubted_revision = own.revision
                 return checked

@@ -50,17 +50,18 @@ class HistoryCheck:
         self._store = store
         self._driver = driver
         self._ask = ask
-        self._compared: set[int] = set()
-        self._reported: set[int] = set()
+        self._compared: set[int] = set()  # leaders for which the comparison is finished
+        self._reported: set[int] = set()  # members that were logged as different
         self._tries = 0
-        self._checks_to_skip = 0
-        self._asked = 0
-        self._matched: set[int] = set()
+        self._checks_to_skip = 0  # the back-off, in calls of `is_due`
+        self._asked = 0  # the leader of the comparison in progress
+        self._matched: set[int] = set()  # members that had the same hash in it
         self._leader_behind_tries = 0
         self._own: HashResult | None = None
         self._is_restored = _is_restored(booted, store)
 
     def is_due(self) -> bool:
+        """Whether to call `compare` now. Each call counts towards the back-off."""
         leader = self._driver.leader
         if leader == self._asked and self._checks_to_skip:
             self._checks_to_skip -= 1
@@ -138,7 +139,8 @@ def _is_restored(booted: Booted, store: Store) -> bool:
 
 def check_snapshot(own: Backend, store: Store, new: Backend, coming: RestoreJob) -> None:
     """Log an error if a snapshot lacks the newest change of the store that it is going to replace."""
-    newest, compacted = store.current_revision, max(store.compact_revision, coming.compact_revision, coming.scheduled)
+    newest = store.current_revision
+    compacted = max(store.compact_revision, coming.compact_revision, coming.scheduled)
     if newest <= max(1, compacted):
         return  # it may be a deletion that has been compacted
     if newest <= coming.current_revision:

@@ -128,11 +128,14 @@ class MemberVersions:
             return True
         if cluster.server_version >= WITHOUT_V2_SINCE:
             return True
-        recorded = self._newer_peers
-        return any(
-            recorded is not None and member_id in recorded if text is None else not is_below(text, WITHOUT_V2_SINCE)
-            for member_id, text in zip(self._other_ids(), self.others(), strict=True)
-        )
+        members = zip(self._other_ids(), self.others(), strict=True)
+        return any(self._lacks_v2(member_id, version) for member_id, version in members)
+
+    def _lacks_v2(self, member_id: int, version: str | None) -> bool:
+        """Whether a member runs 3.6 or later. If it has not reported its version, the recorded one counts."""
+        if version is None:
+            return self._newer_peers is not None and member_id in self._newer_peers
+        return not is_below(version, WITHOUT_V2_SINCE)
 
     def warn_of_v2_content(self, tree: V2Store) -> None:
         """Warn once that there are v2 keys, and a member of 3.6 or later that cannot take them over."""

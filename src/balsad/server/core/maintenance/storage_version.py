@@ -41,7 +41,9 @@ class StorageVersion:
             return None
         if text := self.written:
             return text
-        return LEVEL_3_5.cluster_version if schema.read_consistent_index(self._backend)[1] else ""
+        # etcd stores the term since 3.5.
+        _, term = schema.read_consistent_index(self._backend)
+        return LEVEL_3_5.cluster_version if term else ""
 
     def follow(self) -> bool:
         """Set the db's storage version to the cluster version, to which members may be downgraded.

@@ -58,6 +58,7 @@ class UnsyncedWatchers:
         self.poll()
 
     def _sync(self) -> None:
+        """Run one pass, unless the member is busy and other work has not yet had as long as the previous pass."""
         began = self._monotonic()
         is_busy = self._cpu_time() - self._paused_at_cpu_s > PAUSE_S / 2
         if began >= self._yields_until or not is_busy:

@@ -34,7 +34,9 @@ FEW_ROWS: Final = 64
 SEND_SLICE_BYTES: Final = 512 << 10
 """Bytes that are sent in one event-loop iteration. With TLS that takes about as long as a slice of a plan."""
 CROWDED_WHOLE_BYTES_MAX: Final = 16 << 10
+"""The largest response that is made in one piece while the server `is_crowded`."""
 STALL_S: Final = 60.0
+"""A client that reads nothing for this long counts as having stopped."""
 CHECK_S: Final = 1.0
 _PIECE_COST_MIN: Final = 16 << 10
 
@@ -47,6 +49,7 @@ class Read:
     raw: bytes
     """The request, if equal ones may share its response."""
     rows: int
+    """The number of keys that its plan has to hold."""
     start: Start
     on_whole: Callable[[bytes], None] | None = None
     """Gets a response that is small and still current."""
@@ -54,6 +57,8 @@ class Read:
 
 @dataclass(slots=True, eq=False)
 class _Running:
+    """A read that has begun. `work` is the rest of its planning, None once that is done; `senders` an ordered set."""
+
     read: Read
     plan: ResponsePlan
     work: Iterator[None] | None
@@ -62,6 +67,8 @@ class _Running:
 
 @dataclass(slots=True, eq=False)
 class _Sender:
+    """One call's position in a response. `pending_bytes` were unsent at the last check, and have been for `idle_s`."""
+
     call: Call
     running: _Running
     piece: int = 0
@@ -106,6 +113,7 @@ class LongReads:
         self._schedule()
 
     def _charge(self, read: Read) -> int:
+        """The rows that a running read takes from the shared budget."""
         # However large a read is, a few slow clients must leave space for others.
         return 0 if read.rows <= FEW_ROWS else min(read.rows, self.rows_max // 4)
 
@@ -176,6 +184,7 @@ class LongReads:
         self._driver.flush()
 
     def _plan(self, running: _Running) -> None:
+        """Do one slice of planning. After the last one, respond at once or begin to send pieces."""
         if running.work is None:
             return
         try:
@@ -189,7 +198,8 @@ class LongReads:
             return
         running.work = None
         plan = running.plan
-        if plan.size > self.whole_bytes_max() or not all(isinstance(piece, bytes) for piece in plan.pieces):
+        is_whole = plan.size <= self.whole_bytes_max() and all(isinstance(piece, bytes) for piece in plan.pieces)
+        if not is_whole:
             for sender in list(running.senders):
                 self._begin_sending(sender)
             return

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def _range_requests(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:
-    return [operation[6] for operation in operations if operation[0] == RANGE]
+    return [request for kind, _, _, _, _, _, request in operations if kind == RANGE]
 
 
 def _all_requests(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:
@@ -31,7 +31,7 @@ def _all_requests(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:
 
 
 def _compared_ranges(txn: Txn) -> list[rpc_pb2.RangeRequest]:
-    return [rpc_pb2.RangeRequest(key=compare[2], range_end=compare[5]) for compare in txn.compares]
+    return [rpc_pb2.RangeRequest(key=key, range_end=end) for _, _, key, _, _, end in txn.compares]
 
 
 class LongTxns:
@@ -61,6 +61,7 @@ class LongTxns:
         self._long.reads.submit(call, Read(b"", rows, partial(self._start, txn)))
 
     def _start(self, txn: Txn) -> tuple[ResponsePlan, Iterator[None]]:
+        """Open the plan of the txn; returns it and the work that completes it."""
         # The branch is chosen later, so both are opened at this revision.
         requests = _compared_ranges(txn)
         branches: list[range | type[RequestError]] = []
@@ -78,7 +79,10 @@ class LongTxns:
         return plan, self._run(txn, plan, branches)
 
     def _run(self, txn: Txn, plan: ResponsePlan, branches: list[range | type[RequestError]]) -> Iterator[None]:
-        """`branches`: for failure and success, the places of its ranges in the plan, or its error."""
+        """Evaluate the compares, then plan the response of the chosen branch.
+
+        `branches`: for failure and success, the positions of its ranges in the plan, or its error.
+        """
         compared, succeeded = 0, True
         while succeeded and compared < len(txn.compares):
             succeeded = yield from plan.evaluate(txn.compares[compared], compared)

@@ -54,6 +54,8 @@ _SORT_ENTRY_BYTES: Final = 80
 
 @dataclass(slots=True)
 class Rows:
+    """Rows whose values are not loaded: their keys and revisions."""
+
     keys: list[bytes]
     metas: list[KeyMeta]
     keys_only: bool
@@ -202,7 +204,8 @@ class ResponsePlan:
             runs.append(run[:wanted])
         width = _MERGED_RUNS if target == BY_VALUE else len(runs)
         while len(runs) > 1:
-            groups, runs = [runs[first : first + width] for first in range(0, len(runs), width)], []
+            groups = [runs[first : first + width] for first in range(0, len(runs), width)]
+            runs = []
             for group in groups:
                 runs.append([])
                 for at in islice(heapq.merge(*group, key=sort_key, reverse=is_descending), wanted):
@@ -210,7 +213,8 @@ class ResponsePlan:
                     if self._ends_slice(1):
                         yield
         ordered = Rows([], [], rows.keys_only)
-        order, at_once = runs[0] if runs else [], self._at_once * _SCANNED_PER_READ
+        order = runs[0] if runs else []
+        at_once = self._at_once * _SCANNED_PER_READ
         for start in range(0, len(order), at_once):
             positions = order[start : start + at_once]
             ordered.keys += map(rows.keys.__getitem__, positions)

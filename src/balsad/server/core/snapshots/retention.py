@@ -44,7 +44,7 @@ EVICTED_MAX: Final = 5000
 
 
 class LogRetention:
-    """Indexes here are those of the last entry that is removed."""
+    """Decides how far the log is cut, and reads evicted entries back. A cut's index is the last entry it removes."""
 
     def __init__(self, parts: Parts, driver: Driver) -> None:
         booted = parts.booted
@@ -58,8 +58,8 @@ class LogRetention:
         self._log.read_evicted = self._read
         self._recovering: dict[int, int] = {}  # by follower: index of the snapshot that raft sent it
         self._marks = deque([(booted.snapshot_index, 0)])  # snapshots: index, and bytes written to the WAL by then
-        self._unreadable_to = 0
-        self._evict_at = 0
+        self._unreadable_to = 0  # entries up to this index could not be read from the WAL
+        self._evict_at = 0  # the applied index at which `evict_unneeded` acts again
 
     def on_snapshot_sent(self, member_id: int, index: int) -> None:
         self._recovering[member_id] = index
@@ -75,6 +75,7 @@ class LogRetention:
         self._log.evict(min(index, self._log.first_in_memory() - 1 + EVICTED_MAX))
 
     def memory_from(self, snapshot_index: int) -> int:
+        """The index after which entries stay in memory once this snapshot is taken."""
         by_count = max(1, snapshot_index - self._config.snapshot_catchup_entries)
         by_size = self._log.start_within(by_count, snapshot_index, self._budget_bytes // 2)
         # A sole voter applies entries before raft hands them out, which it does from memory.
@@ -108,6 +109,7 @@ class LogRetention:
         return needed
 
     def _oldest_on_disk(self, snapshot_index: int) -> int:
+        """Record this snapshot; returns the index of the oldest one whose later entries fit the limit on disk."""
         written, marks = self._wal.written_bytes, self._marks
         marks.append((snapshot_index, written))
         limit = max(2 * self._backend.size_in_use, DISK_BUDGETS * self._budget_bytes)

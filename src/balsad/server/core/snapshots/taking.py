@@ -56,12 +56,12 @@ class Snapshots:
         # The WAL's byte count at the last snapshot. Replayed entries were written before it began to count.
         self._last_bytes = -booted.log_storage.bytes_between(0, booted.log_storage.last_index())
         self._tree_bytes = 0
-        self._is_early = False
+        self._is_early = False  # whether the last snapshot was triggered by size, not by count
         self._failed = parts.failed
         self._is_forced = False
         self._loop = asyncio.get_running_loop()
         self._saving: Snapshot | None = None
-        self._next: Snapshot | None = None
+        self._next: Snapshot | None = None  # waits until `_saving` is written
         self._purging = False
         self._stopped = False
 
