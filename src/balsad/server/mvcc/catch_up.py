@@ -189,7 +189,9 @@ class _Reading:
         full_count = size_with_previous = 0
         for audience in audiences:
             first = audience.first
-            if revision < audience.start or audience.next_revision or (first.no_delete if is_delete else first.no_put):
+            is_filtered = first.no_delete if is_delete else first.no_put
+            is_full = audience.next_revision != 0
+            if revision < audience.start or is_full or is_filtered:
                 continue
             if first.wants_previous and not size_with_previous:
                 size_with_previous = len(event.encoded_with_prev(self._store))

@@ -61,7 +61,7 @@ class CompactionJob:
         self._hash = hash_job
         # Number of keys with history that are still to do: the first ones in the index. Making a list of them, and
         # collecting garbage in it, would take long.
-        self._keys_left = -1
+        self._keys_left = -1  # not counted yet
         self._gone = bytearray()  # dropped revisions of the last key, not in a group yet
         # For each row of a group its main revision, and twice its sub revision plus 1 for a tombstone. In arrays, which
         # the garbage collector skips, unlike lists of tuples.
@@ -114,6 +114,7 @@ class CompactionJob:
         self._keys_left = len(self._store.index.history)
 
     def _forget(self) -> None:
+        """Drop one batch of revisions from the index, and note their rows for `_delete`."""
         index = self._store.index
         left = self._store.compaction_batch * _KEYS_PER_ROW
         if self._gone:
@@ -133,13 +134,14 @@ class CompactionJob:
         metas = changes_between(take_oldest(gone, limit), 0, limit)
         self.grouped += len(metas)
         for meta in metas:
-            main, sub = meta[0], meta[1]
+            main, sub, _, version = meta
             at = main >> _GROUP_BITS << _SUB_BITS | sub >> _GROUP_SUB_BITS
             group = rows.get(at)
             if group is None:
                 group = rows[at] = array("q")
             group.append(main)
-            group.append(sub << 1 if meta[3] else sub << 1 | 1)
+            tombstone_bit = 0 if version else 1
+            group.append(sub << 1 | tombstone_bit)
         return len(metas)
 
     def _delete(self) -> None:

@@ -94,7 +94,7 @@ class HashJob:
     def __init__(
         self, store: Store, revision: int, of_compaction_after: int | None = None, stored: HashResult | None = None
     ) -> None:
-        """`of_compaction_after`: the hash of the compaction at `revision` that follows one at that revision.
+        """`of_compaction_after`: for the hash of a compaction to `revision`, the compact revision before it.
 
         `stored`: the result, if a compaction has computed it.
         """
@@ -105,7 +105,7 @@ class HashJob:
         self._crc = 0
         self._step_bytes = STEP_BYTES_MIN
         self._next: bytes | None = None  # key of the next slice, None before the first and after the last
-        self._sees_any: bool | None = None
+        self._sees_any: bool | None = None  # whether any key is visible at the revision; None until needed
         self.needs_compaction = False
         self._result = stored
 
@@ -167,7 +167,8 @@ class HashJob:
             stop = at + value_size
             counts = False
             if key_size == ROW_KEY_SIZE and value_size > 1 and rows[at + 1] < 128:
-                # Most remaining rows are the newest of their key.
+                # Most remaining rows are the newest of their key. A KeyValue begins with a tag, the key's size and
+                # the key; a meta with its main and sub revision.
                 meta = live.get(rows[at + 2 : at + 2 + rows[at + 1]])
                 counts = meta is not None and meta[0] == main and meta[1] == sub
             if not counts and not self._counts(rows[row:at], rows[at:stop]):
@@ -178,6 +179,7 @@ class HashJob:
         return scanned
 
     def _counts(self, row_key: bytes, kv: bytes) -> bool:
+        """Whether a row at or below the compact revision is part of the hash."""
         main, sub = unpack_revision(row_key)
         if is_tombstone(row_key):
             # Some releases of etcd keep a tombstone at the compact revision, some do not: it never counts.

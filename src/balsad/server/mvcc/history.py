@@ -2,6 +2,7 @@
 
     | mod | sub | create | version | mod | sub | create | version | ...      8 bytes each
 
+Unpacked, a change is a `KeyMeta` in the same order: [0] is its main revision, [3] its version, 0 for a tombstone.
 A list of tuples would take four times the memory, and etcd's default is never to compact.
 """
 
@@ -65,6 +66,7 @@ def visible_change(history: bytearray, revision: int) -> KeyMeta | None:
 
 
 def has_tombstone(history: bytearray) -> bool:
+    # Every fourth number is a version.
     return len(history) > 0 and not all(memoryview(history).cast("Q")[3::4])
 
 

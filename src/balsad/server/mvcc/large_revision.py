@@ -60,6 +60,8 @@ class _Chunk:
 
 
 class LargeRevision:
+    """Sends one revision to its waiting watchers. Its generators yield the cost of their work since the last yield."""
+
     def __init__(self, hub: WatchHub, store: Store, revision: int) -> None:
         self.revision = revision
         self.oldest_read = max(revision - 1, hub.retention.oldest_revision)
@@ -123,7 +125,10 @@ class LargeRevision:
             batch.encoded = batch.encoded_with_prev = body
             batch.sizes = message.sizes
             is_sent = watcher.state == WAITING and self._hub.send_encoded(watcher, batch, len(message.sizes))
-            yield _SEND_COST + min(len(body), _SENT_AT_ONCE_BYTES) // BYTES_PER_EVENT if is_sent else 1
+            if is_sent:
+                yield _SEND_COST + min(len(body), _SENT_AT_ONCE_BYTES) // BYTES_PER_EVENT
+            else:
+                yield 1
 
     def _rows_of(self, key: bytes) -> list[tuple[bytes, bytes]]:
         names = [
@@ -180,6 +185,7 @@ class LargeRevision:
                 if meta is not None:
                     previous = store.look_up(key, meta)
                     encoded = b"%b\x1a%b%b" % (encoded, uvarint(len(previous)), previous)
+            # 1a is the tag of Event.prev_kv, 5a that of WatchResponse.events.
             size = message.body.write(b"\x5a%b%b" % (uvarint(len(encoded)), encoded))
             message.sizes.append(size)
             if size >= BYTES_PER_EVENT:

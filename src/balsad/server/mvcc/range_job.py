@@ -78,7 +78,7 @@ class RangeJob:
         # Keys of the newest revision are counted without looking at each.
         is_newest = self.read_at == self.current == store.head
         self.count = store.index.count(self._key, self._end) if is_newest else 0
-        self._counts = not is_newest
+        self._counts = not is_newest  # whether `count` is still to be added up from the slices
 
     def close(self) -> None:
         """End the job, finished or not."""

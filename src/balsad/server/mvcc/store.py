@@ -168,6 +168,8 @@ class Store:
         `key_field` is the key with tag and length (0a, length, key), `value_field` the value
         with its length but no tag, or b"" when it is empty.
         """
+        # Every put passes here, so this inlines KeyIndex.put, ValueCache.put and the encoding (see `key_value`).
+        # `MORE` and `LAST` are tables of varint bytes for 14 bits each, so they cover numbers from 2**14 to 2**28.
         main = self.current_revision + 1
         if 16384 <= main < 268435456:
             number = MORE[main & 16383] + LAST[main >> 14]

@@ -26,6 +26,8 @@ WAIT_TICKS_MAX: Final = 240
 
 
 class WatchRetention:
+    """Tracks the lagging watchers, and decides when a compaction may begin to delete."""
+
     __slots__ = ("_urgent_revision", "is_space_short", "lagging", "oldest_revision", "ticks")
 
     def __init__(self) -> None:
@@ -70,14 +72,17 @@ class WatchRetention:
         return watcher.min_revision >= self.oldest_revision and watcher in self.lagging
 
     def _needs_before(self, watcher: Watcher, revision: int) -> bool:
+        """Whether a retained watcher still has to read a revision before this one."""
         if not self.retains(watcher):
             return False
         if not watcher.wants_previous:
             return watcher.min_revision < revision
         # Previous values are read, from the preceding revision, when a batch is sent.
         held = watcher.stream.held
-        if held is not None and held[0] is watcher:
-            return held[1].events[0].mod_revision <= revision
+        if held is not None:
+            held_watcher, held_batch = held
+            if held_watcher is watcher:
+                return held_batch.events[0].mod_revision <= revision
         return watcher.min_revision <= revision
 
     def _may_wait(self, revision: int, since_tick: int) -> bool:

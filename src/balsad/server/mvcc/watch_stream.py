@@ -39,7 +39,7 @@ def _no_capacity() -> int:
 
 
 class WatchStream:
-    """The watchers of one client stream."""
+    """The watchers of one client stream. `WatchHub.open` makes it, and explains its callbacks."""
 
     __slots__ = (
         "_closed",
@@ -71,7 +71,7 @@ class WatchStream:
         self._closed = False
         self.sink = sink
         self.capacity = capacity
-        # With these, `watch_retention` distinguishes a prompt reader from a slow one.
+        # Returns the bytes that wait for the client. With it, `watch_retention` recognizes a slow reader.
         self.unread = unread
         self.watchers: dict[int, Watcher] = {}
         # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
@@ -81,6 +81,7 @@ class WatchStream:
         self.is_blocked = False
         # The batch that the sink refused, and its watcher.
         self.held: tuple[Watcher, WatchBatch] | None = None
+        # Whether `WatchHub.retry` is passing that batch to the sink right now.
         self.is_offering = False
 
     def watch(

@@ -1,4 +1,7 @@
-"""Groups of watchers, by key and by range."""
+"""`Watcher`, the state of one watch, and `WatcherGroup`, in which `WatchHub` finds the watchers of a changed key.
+
+A `dict[Watcher, None]` is an ordered set. An `end` of b"" means only the key, b"\\0" no end.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ if TYPE_CHECKING:
     from balsad.server.mvcc.sorted_keys import SortedKeys
     from balsad.server.mvcc.watch_stream import WatchStream
 
+# The states of a watcher; `watch.py` has their table.
 SYNCED: Final = 0
 UNSYNCED: Final = 1
 VICTIM: Final = 2
