@@ -40,10 +40,10 @@ def step_candidate(raft: Raft, message: Message) -> None:
         handle_snapshot(raft, message)
     # A candidate may still get responses to its pre-vote: those do not count.
     elif kind == (MSG_PRE_VOTE_RESP if raft.role == PRE_CANDIDATE else MSG_VOTE_RESP):
-        result = poll(raft, message.from_, kind, not message.reject)
+        result = poll(raft, message.from_, kind, granted=not message.reject)
         if result == VOTE_WON:
             if raft.role == PRE_CANDIDATE:
-                campaign(raft, False, False)
+                campaign(raft, pre_vote=False, transfer=False)
             else:
                 raft.become_leader()
                 broadcast_append(raft)

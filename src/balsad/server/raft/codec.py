@@ -388,7 +388,8 @@ def encode_message(message: Message) -> bytes:
     parts = [head]
     for entry in message.entries:
         size = len(entry.data)
-        if size and not (entry.type or entry.term or entry.index):
+        is_proposed = not (entry.type or entry.term or entry.index)
+        if size and is_proposed:
             length = uvarint(size)
             parts.append(b"\x3a%b%b%b" % (uvarint(size + len(length) + len(_PROPOSED)), _PROPOSED, length))
             parts.append(entry.data)
@@ -415,7 +416,7 @@ def encode_message(message: Message) -> bytes:
 def decode_message(data: bytes) -> Message:
     """The Message of these bytes; an empty snapshot in it reads as None. Raises WireError."""
     message = Message(0)
-    _decode_fields(message, data, 0, 0, False)
+    _decode_fields(message, data, pos=0, depth=0, has_snapshot=False)
     return message
 
 
@@ -476,7 +477,7 @@ def _decode_fields(message: Message, data: bytes, pos: int, depth: int, has_snap
                 # Compiled code has no limit of its own before the stack overflows.
                 raise WireError("messages within messages")
             response = Message(0)
-            _decode_fields(response, encoded, 0, depth + 1, False)
+            _decode_fields(response, encoded, pos=0, depth=depth + 1, has_snapshot=False)
             message.responses.append(response)
         else:
             pos = skip_field(data, pos, tag)
@@ -504,10 +505,10 @@ class MessageReader:
             message = decode_message(data)
             self._learn(message)
             return message
-        like = known[1]
+        head, like = known
         message = Message(like.type, like.to, like.from_, like.term, like.log_term)
         has_snapshot = False
-        pos = len(known[0])
+        pos = len(head)
         end = len(data)
         if pos < end and data[pos] == 0x30:
             message.index, pos = read_uvarint(data, pos + 1)

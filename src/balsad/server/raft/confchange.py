@@ -141,7 +141,7 @@ class Changer:
         draft.incoming.add(node_id)
         progress = draft.progress.get(node_id)
         if progress is None:
-            self._start(draft, node_id, False)
+            self._start(draft, node_id, is_learner=False)
             return
         progress.is_learner = False
         draft.learners.discard(node_id)
@@ -151,7 +151,7 @@ class Changer:
         progress = draft.progress.get(node_id)
         if progress is None:
             draft.learners.add(node_id)
-            self._start(draft, node_id, True)
+            self._start(draft, node_id, is_learner=True)
             return
         if progress.is_learner:
             return
@@ -177,7 +177,7 @@ class Changer:
         # Probed from our last index. That is optimistic: a new node mostly has nothing at all. It counts as active;
         # otherwise the leader might step down (CheckQuorum) before its first response.
         inflights = Inflights(self.tracker.inflight_max, self.tracker.inflight_bytes_max)
-        draft.progress[node_id] = Progress(0, max(self.last_index, 1), inflights, is_learner, True)
+        draft.progress[node_id] = Progress(0, max(self.last_index, 1), inflights, is_learner, recent_active=True)
 
 
 def restore(tracker: Tracker, last_index: int, state: ConfState) -> None:

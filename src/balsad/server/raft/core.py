@@ -321,7 +321,7 @@ class Raft:
             return
         kind = message.type
         if kind == MSG_HUP:
-            hup(self, self.pre_vote, False)
+            hup(self, self.pre_vote, transfer=False)
         elif kind in _VOTE_REQUESTS:
             handle_vote_request(self, message)
         elif kind == MSG_STORAGE_APPEND_RESP:
@@ -340,7 +340,8 @@ class Raft:
         kind = message.type
         if message.term > self.term:
             if kind in _VOTE_REQUESTS and message.context != CAMPAIGN_TRANSFER:
-                if self.check_quorum and self.lead != 0 and self.election_elapsed < self.election_timeout:
+                is_in_lease = self.check_quorum and self.lead != 0 and self.election_elapsed < self.election_timeout
+                if is_in_lease:
                     # We heard from a leader less than an election timeout ago: it has our lease.
                     self.note(
                         INFO,
@@ -503,7 +504,7 @@ class Raft:
             # New nodes need not wait for the next heartbeat.
             for node_id in tracker.ids:
                 if node_id != self.id:
-                    maybe_send_append(self, node_id, False)
+                    maybe_send_append(self, node_id, send_if_empty=False)
         if self.lead_transferee != 0 and self.lead_transferee not in config.voters():
             self.lead_transferee = 0
         return state

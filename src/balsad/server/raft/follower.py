@@ -62,7 +62,7 @@ def step_follower(raft: Raft, message: Message) -> None:
     elif kind == MSG_TIMEOUT_NOW:
         raft.note(INFO, "received MsgTimeoutNow and starts an election to get leadership", {"from": message.from_})
         # Without a pre-vote: the leader itself asked for the election, so it disturbs nothing.
-        hup(raft, False, True)
+        hup(raft, pre_vote=False, transfer=True)
     elif kind == MSG_FORGET_LEADER:
         if raft.read_only.lease_based:
             # The leader may serve reads by its lease, relying on our refusal to vote for another node.

@@ -225,10 +225,10 @@ def append_acked(raft: Raft, node_id: int, index: int, progress: Progress) -> No
             broadcast_append(raft)
     elif is_other and progress.can_bump_commit(raft.log.committed):
         # The next heartbeat would also send it the commit index, but later.
-        maybe_send_append(raft, node_id, True)
+        maybe_send_append(raft, node_id, send_if_empty=True)
     if is_other:
         # The window may have opened for several messages at once.
-        while maybe_send_append(raft, node_id, False):
+        while maybe_send_append(raft, node_id, send_if_empty=False):
             pass
     if node_id == raft.lead_transferee and progress.match == raft.log.last_index():
         raft.note(INFO, "sent MsgTimeoutNow after received MsgAppResp", {"to": node_id})
@@ -254,7 +254,7 @@ def _append_rejected(raft: Raft, message: Message, progress: Progress) -> None:
     if progress.maybe_decrease(message.index, hint):
         if progress.state == REPLICATE:
             progress.become_probe()
-        maybe_send_append(raft, message.from_, True)
+        maybe_send_append(raft, message.from_, send_if_empty=True)
 
 
 def _handle_heartbeat_response(raft: Raft, message: Message, progress: Progress) -> None:
@@ -263,7 +263,7 @@ def _handle_heartbeat_response(raft: Raft, message: Message, progress: Progress)
     # A node behind gets the next append, an empty one if its window is full. One that is being probed gets one too even
     # if it has everything: its response brings it back to REPLICATE.
     if progress.match < raft.log.last_index() or progress.state == PROBE:
-        maybe_send_append(raft, message.from_, True)
+        maybe_send_append(raft, message.from_, send_if_empty=True)
     if raft.read_only.lease_based or not message.context:
         return
     raft.read_only.ack(message.from_, message.context)
@@ -301,4 +301,4 @@ def _transfer(raft: Raft, transferee: int, progress: Progress) -> None:
     if progress.match == raft.log.last_index():
         raft.timeout_now(transferee)
     else:
-        maybe_send_append(raft, transferee, True)
+        maybe_send_append(raft, transferee, send_if_empty=True)

@@ -306,11 +306,15 @@ class RawNode:
         votes: list[Message] = []
         if raft.messages_after_append:
             for message in raft.messages_after_append:
-                (votes if message.to == raft.id else messages).append(message)
+                if message.to == raft.id:
+                    votes.append(message)
+                else:
+                    messages.append(message)
             raft.messages_after_append = []
         tail = raft.log.unstable.entries
         if tail or committed or votes or snapshot is not None:
-            self._held = (votes, raft.term, raft.own_ack, tail[-1] if tail else None, snapshot)
+            last = tail[-1] if tail else None
+            self._held = (votes, raft.term, raft.own_ack, last, snapshot)
         raft.own_ack = 0
 
     def advance(self, ready: Ready) -> None:

@@ -63,7 +63,7 @@ def _maybe_send_snapshot(raft: Raft, to: int, progress: Progress) -> bool:
 def broadcast_append(raft: Raft) -> None:
     for node_id in raft.tracker.ids:
         if node_id != raft.id:
-            maybe_send_append(raft, node_id, True)
+            maybe_send_append(raft, node_id, send_if_empty=True)
 
 
 def broadcast_heartbeat(raft: Raft) -> None:
