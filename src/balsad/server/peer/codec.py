@@ -293,6 +293,7 @@ class AppDecoder(_Decoder):
                 high = index >> 14
                 head = b"\x08\x00\x10%b\x18" % uvarint(term)
                 rest = uvarint(high) + b'"'
+            # The expected bytes before the payload's length: type 0, term, index, and the payload's tag (`"`).
             prefix = b"%b%b%b" % (head, MORE[index & 16383], rest)
             if high and data.startswith(prefix, start):
                 at = start + len(prefix)
@@ -318,6 +319,7 @@ class AppDecoder(_Decoder):
         return pos
 
     def _append(self, commit: int) -> Message:
+        """The MsgApp of a complete frame 01."""
         entries = self._entries
         message = Message(
             MSG_APP,
@@ -335,6 +337,7 @@ class AppDecoder(_Decoder):
         return message
 
     def _full(self, message: Message) -> Message:
+        """Record the term and index after a frame 02, on which the next frame 01 follows; returns the message."""
         entries = message.entries
         self._term = message.term
         self._index = entries[-1].index if entries else message.index

@@ -152,8 +152,10 @@ class MemberPeers:
     async def wait_applied(self) -> None:
         member = self.member
         # A leader that was replaced while it was paused does not know the newest leases.
-        if member.lessor.is_primary and await await_callback(member.driver.leadership.confirm) is not None:
-            raise TimeoutError
+        if member.lessor.is_primary:
+            error = await await_callback(member.driver.leadership.confirm)
+            if error is not None:
+                raise TimeoutError
         wanted = member.driver.committed_index
         while member.applier.applied_index < wanted:
             await asyncio.sleep(0.01)
@@ -226,6 +228,8 @@ class MemberPeers:
         done: Callable[[Any], None],
         failed: Callable[[RequestError], None],
     ) -> None:
+        """Call `ask` with the leader's peer URLs, in a task. Retry until the request timeout if no leader responds."""
+
         async def run() -> None:
             member = self.member
             give_up_at = member.env.clock.monotonic() + member.config.request_timeout_s

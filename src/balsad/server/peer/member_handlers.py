@@ -108,7 +108,8 @@ class MemberHandlers:
             return
         self._sign(responder)
         name = request.path.removeprefix(PROMOTE)
-        if not (name.isascii() and name.isdigit()) or len(name) > 20 or int(name) >> 64:
+        is_uint64 = name.isascii() and name.isdigit() and len(name) <= 20 and int(name) < 1 << 64
+        if not is_uint64:
             responder.fail(404, f"member {name} not found in cluster")
             return
         member_id = int(name)
@@ -221,7 +222,7 @@ class MemberHandlers:
             return False
         return True
 
-    # Routes.
+    # Helpers.
 
     def _sign(self, responder: PeerResponder) -> None:
         responder.headers[CLUSTER_ID] = self._identity.cluster_id_text

@@ -79,7 +79,7 @@ class Prober:
         self._picker = picker
         self._clock = clock
         self._observe_s = observe_round_trip_s
-        self._pinned = 0
+        self._pinned = 0  # selects the URL to probe; each failure moves on to the next
 
     async def probe(self) -> None:
         loop = asyncio.get_running_loop()
@@ -140,5 +140,6 @@ def clock_of(body: bytes) -> float:
     # Python knows microseconds, Go writes nanoseconds.
     head, dot, tail = health["Now"].partition(".")
     digits = len(tail) - len(tail.lstrip("0123456789"))
-    text = f"{head}.{tail[:digits][:6].ljust(6, '0')}{tail[digits:]}" if dot else head
+    microseconds, zone = tail[:digits][:6].ljust(6, "0"), tail[digits:]
+    text = f"{head}.{microseconds}{zone}" if dot else head
     return datetime.fromisoformat(text).timestamp()

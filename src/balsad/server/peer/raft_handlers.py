@@ -152,7 +152,7 @@ class RaftHandlers:
             process=lambda message: self._take_in(message, responder),
         )
 
-    # Routes.
+    # Helpers. `wording` is the text of an error response, with {} for the reason, if it has one.
 
     async def _take_in(self, message: Message, responder: PeerResponder) -> bool:
         """Pass a snapshot with its received database to the member. If that fails, respond with the error."""

@@ -35,7 +35,7 @@ class StreamWriter:
 
     def __init__(self, kind: StreamKind, link: Link) -> None:
         self.kind = kind
-        self.is_working = False
+        self.is_working = False  # whether a stream is attached; `send` requires that
         self._link = link
         self._counts = link.counts
         self._clock = link.transport.clock.monotonic
@@ -44,8 +44,8 @@ class StreamWriter:
         self._out: list[bytes] = []
         self._out_bytes = 0
         self._waiting: deque[Message] = deque()
-        self._unsent_bytes = 0
-        self._stuck_since = 0.0
+        self._unsent_bytes = 0  # at the last `beat`
+        self._stuck_since = 0.0  # since when the socket is full without progress; 0 if it is not
         self._fields = {
             "stream-writer-type": kind.name,
             "local-member-id": link.identity.member_id_text,
@@ -146,6 +146,7 @@ class StreamWriter:
         log.warning("lost TCP streaming connection with remote peer", extra=self._fields)
 
     def _drop(self) -> bool:
+        """Close the stream, if there is one; returns whether there was."""
         stream, self._stream = self._stream, None
         if stream is None:
             return False

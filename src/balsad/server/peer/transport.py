@@ -236,7 +236,7 @@ class PeerTransport:
                 return
         used: dict[int, RemotePeer] = {}
         responses: dict[int, Message] | None = None
-        outdone = _superseded(messages) if len(messages) > 1 else None
+        superseded = _superseded(messages) if len(messages) > 1 else None
         for message in messages:
             to = message.to
             if not to:
@@ -244,13 +244,13 @@ class PeerTransport:
             if message.type == MSG_APP_RESP:
                 # Of several responses to a leader's appends only the last one matters.
                 if responses is None:
-                    responses = {one.to: one for one in messages if one.type == MSG_APP_RESP}
+                    responses = {other.to: other for other in messages if other.type == MSG_APP_RESP}
                 if responses[to] is not message:
                     continue
             peer = peers.get(to)
             if peer is not None:
                 if message.type == MSG_APP:
-                    if outdone and id(message) in outdone:
+                    if superseded and id(message) in superseded:
                         continue
                     peer.counts.appends_sent += 1
                 peer.send(message)
@@ -288,7 +288,8 @@ class PeerTransport:
 
     def receive(self, messages: list[Message]) -> None:
         """Process the messages of one stream in one iteration."""
-        checked = 0
+        # A quick test that all are acceptable, as they usually are. Otherwise `is_accepted` filters and logs them.
+        checked = 0  # the last sender that is known not to be removed
         local_id = self.identity.member_id
         for message in messages:
             if (
@@ -296,7 +297,7 @@ class PeerTransport:
                 or message.to != local_id
                 or (message.from_ != checked and self.backend.is_removed(message.from_))
             ):
-                messages = [one for one in messages if self.is_accepted(one)]
+                messages = [candidate for candidate in messages if self.is_accepted(candidate)]
                 break
             checked = message.from_
         try:
