@@ -352,7 +352,7 @@ class Backend:
         database = self.database
         view = database.view
         self.size = view.high_water * view.page_size
-        self._size_in_use = -1
+        self._size_in_use = -1  # unknown
         if database.knows_free_pages:
             self._size_in_use = self.size - database.freelist.free_count * view.page_size
 

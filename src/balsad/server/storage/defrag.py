@@ -74,11 +74,11 @@ class DefragJob:
         self._commit: CommitJob | None = None
         # For each commit since: the buckets deleted before it, and its changes.
         self._since: deque[tuple[list[bytes], dict[bytes, Changes]]] = deque()
-        self._is_overtaken = False
+        self._is_overtaken = False  # whether a snapshot has replaced the old file meanwhile
         self._is_switched = False
-        self._flush: Callable[[], None] | None = None
-        self._known = set(self._view.buckets)
-        self._release: Callable[[], None] | None = None
+        self._flush: Callable[[], None] | None = None  # the disk work for the next `flush`
+        self._known = set(self._view.buckets)  # the buckets after the last commit
+        self._release: Callable[[], None] | None = None  # closes the old file
         backend.on_commit = self._on_commit
         backend.on_replace = self._on_replace
 

@@ -16,6 +16,8 @@ from balsad.server.storage.bolt.meta import NO_FREELIST, Meta, encode_meta
 from balsad.server.storage.bolt.page import (
     BUCKET_FLAG,
     BUCKET_HEADER,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
     HEADER_SIZE,
     U64,
@@ -31,6 +33,7 @@ from balsad.server.storage.bolt.page import (
 _FILL: Final = 0.9
 _WRITE_BYTES: Final = 1 << 20
 _ALL: Final = 1 << 60
+"""As a limit of branches: none."""
 
 
 class BulkWriter:
@@ -122,7 +125,7 @@ class BulkWriter:
 
     def add_leaf(self, page: bytes) -> None:
         """Add the items of a leaf, which come after all items added before."""
-        count = page[10] | page[11] << 8
+        count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         if not count:
             return
         if self._is_full(page, count) and (not self._keys or self._may_waste(self._threshold - self._size)):
@@ -214,6 +217,7 @@ class BulkWriter:
         start = 0
         while start < len(names) or not self._pages:
             end = start
+            # A leaf takes at least two buckets, and then as many as fit.
             while end < len(names) and (
                 end - start < 2 or leaf_size(names[start : end + 1], values[start : end + 1]) <= self._page_size
             ):

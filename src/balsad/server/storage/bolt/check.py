@@ -15,7 +15,10 @@ from balsad.server.storage.bolt.page import (
     BRANCH_ELEMENT,
     BUCKET_FLAG,
     BUCKET_HEADER_SIZE,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
+    FLAGS_AT,
     HEADER_SIZE,
     LEAF,
     LEAF_ELEMENT,
@@ -32,6 +35,7 @@ class _Checker:
         self.reachable[0:2] = b"\1\1"
 
     def use(self, page_id: int, length: int) -> None:
+        """Mark `length` pages from `page_id` on as reachable."""
         if page_id + length > len(self.reachable):
             self.problems.append(f"page {page_id + length - 1}: out of bounds: {len(self.reachable)}")
         for used in range(page_id, min(page_id + length, len(self.reachable))):
@@ -52,7 +56,7 @@ class _Checker:
             self.problems.append(f"page {page_id}: multiple references")
             return low
         self.use(page_id, len(page) // self.view.page_size)
-        if page[8] == LEAF:
+        if page[FLAGS_AT] == LEAF:
             return self.leaf(page_id, page, low, high, is_root=is_root, strict=strict)
         keys, children = self.branch_elements(page_id, page)
         if strict and len(children) < 2:
@@ -71,7 +75,7 @@ class _Checker:
     def branch_elements(self, page_id: int, page: bytes) -> tuple[list[bytes], list[int]]:
         keys: list[bytes] = []
         children: list[int] = []
-        for at in range(page[10] | page[11] << 8):
+        for at in range(page[COUNT_AT] | page[COUNT_HIGH_AT] << 8):
             element = HEADER_SIZE + ELEMENT_SIZE * at
             if element + ELEMENT_SIZE > len(page):
                 self.problems.append(f"page {page_id}: more elements than fit")
@@ -87,8 +91,10 @@ class _Checker:
     def leaf(
         self, page_id: int, page: bytes, low: bytes | None, high: bytes | None, *, is_root: bool, strict: bool
     ) -> bytes | None:
+        """Check a leaf and the buckets in it; returns its first key."""
         keys = _valid_leaf_keys(page)
-        for at in range(0 if keys else page[10] | page[11] << 8):
+        unchecked_count = 0 if keys else page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
+        for at in range(unchecked_count):
             element = HEADER_SIZE + ELEMENT_SIZE * at
             if element + ELEMENT_SIZE > len(page):
                 self.problems.append(f"page {page_id}: more elements than fit")
@@ -116,16 +122,17 @@ class _Checker:
         bucket = decode_bucket(value)
         if bucket.root:
             self.tree(bucket.root, None, None, is_root=True, strict=strict)
-        elif len(bucket.inline) < HEADER_SIZE or bucket.inline[8] != LEAF:
+        elif len(bucket.inline) < HEADER_SIZE or bucket.inline[FLAGS_AT] != LEAF:
             self.problems.append(f"page {page_id}: an inline bucket that is no leaf")
         else:
             self.leaf(page_id, bucket.inline, None, None, is_root=True, strict=strict)
 
     def order(self, page_id: int, keys: list[bytes], low: bytes | None, high: bytes | None) -> None:
         in_order = not any(map(ge, keys, keys[1:]))
-        for at in range(1, 1 if in_order else len(keys)):
-            if keys[at - 1] >= keys[at]:
-                self.problems.append(f"page {page_id}: key {keys[at].hex()} after {keys[at - 1].hex()}")
+        if not in_order:
+            for at in range(1, len(keys)):
+                if keys[at - 1] >= keys[at]:
+                    self.problems.append(f"page {page_id}: key {keys[at].hex()} after {keys[at - 1].hex()}")
         if keys and low is not None and keys[0] < low:
             self.problems.append(f"page {page_id}: key {keys[0].hex()} before its branch's {low.hex()}")
         if keys and high is not None and keys[-1] >= high:
@@ -153,7 +160,7 @@ class _Checker:
 
 def _valid_leaf_keys(page: bytes) -> list[bytes]:
     """The keys of a leaf without errors or buckets; empty for any other, which needs the detailed check."""
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     size = len(page)
     if HEADER_SIZE + ELEMENT_SIZE * count > size:
         return []

@@ -10,6 +10,8 @@ from balsad.server.storage.bolt.db import Database
 from balsad.server.storage.bolt.page import (
     BUCKET_FLAG,
     BUCKET_HEADER,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     decode_leaf,
     leaf_flags,
     may_hold_buckets,
@@ -70,7 +72,7 @@ class ContentHasher:
             self._add(bucket.inline)
 
     def _add(self, page: bytes) -> None:
-        self.item_count += page[10] | page[11] << 8
+        self.item_count += page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         if self._by_items or may_hold_buckets(page):
             self.value = _hash_items(page, self._name, self._ignored, self.value)
         else:

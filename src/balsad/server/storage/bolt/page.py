@@ -22,6 +22,11 @@ META: Final = 0x04
 FREELIST: Final = 0x10
 
 HEADER_SIZE: Final = 16
+FLAGS_AT: Final = 8
+"""The offset of the low byte of a page's flags, which holds its type."""
+COUNT_AT: Final = 10
+COUNT_HIGH_AT: Final = 11
+"""The offsets of the two bytes of a page's element count. Hot code reads them inline, to save a call."""
 ELEMENT_SIZE: Final = 16
 BUCKET_HEADER_SIZE: Final = 16
 BUCKET_FLAG: Final = 0x01
@@ -125,7 +130,7 @@ def encode_branch(page_id: int, keys: list[bytes], pages: list[int], page_size: 
 
 def decode_leaf(page: bytes) -> tuple[list[bytes], list[bytes]]:
     """The keys and values of a leaf; flags are not checked."""
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     table = u32_table(4 * count).unpack_from(page, HEADER_SIZE)
     keys: list[bytes] = []
     values: list[bytes] = []
@@ -144,7 +149,7 @@ def packed_items(page: bytes) -> tuple[int, tuple[int, ...], tuple[int, ...]]:
 
     The place is 0 if there are holes between items, which no known writer makes, and -1 if one ends outside the page.
     """
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     if count == 0:
         return HEADER_SIZE, (), ()
     table = u32_table(4 * count).unpack_from(page, HEADER_SIZE)
@@ -162,13 +167,13 @@ def packed_items(page: bytes) -> tuple[int, tuple[int, ...], tuple[int, ...]]:
 
 def leaf_flags(page: bytes) -> tuple[int, ...]:
     """The flags of a leaf's elements, in order."""
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     return u32_table(4 * count).unpack_from(page, HEADER_SIZE)[0::4]
 
 
 def may_hold_buckets(page: bytes) -> bool:
     """Whether an element of the leaf may be a bucket; much faster than reading all flags."""
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     return BUCKET_FLAG in page[HEADER_SIZE : HEADER_SIZE + ELEMENT_SIZE * count : ELEMENT_SIZE]
 
 
@@ -180,7 +185,7 @@ def key_at(page: bytes, index: int) -> bytes:
 
 
 def decode_branch(page: bytes) -> Branch:
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     keys: list[bytes] = []
     pages: list[int] = []
     element = HEADER_SIZE
@@ -195,11 +200,11 @@ def decode_branch(page: bytes) -> Branch:
 
 def used_size(page: bytes) -> int:
     """The used bytes of a branch or leaf page without holes."""
-    count = page[10] | page[11] << 8
+    count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     if count == 0:
         return HEADER_SIZE
     element = HEADER_SIZE + ELEMENT_SIZE * (count - 1)
-    if page[8] & LEAF:
+    if page[FLAGS_AT] & LEAF:
         _, position, key_size, value_size = LEAF_ELEMENT.unpack_from(page, element)
         return int(element + position + key_size + value_size)
     position, key_size, _ = BRANCH_ELEMENT.unpack_from(page, element)

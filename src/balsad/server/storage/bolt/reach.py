@@ -8,7 +8,10 @@ from balsad.server.storage.bolt.meta import NO_FREELIST
 from balsad.server.storage.bolt.page import (
     BUCKET_FLAG,
     BUCKET_HEADER_SIZE,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
+    FLAGS_AT,
     HEADER_SIZE,
     LEAF,
     decode_leaf,
@@ -45,18 +48,19 @@ def unreachable_pages(view: View) -> list[int]:
         page_id = stack.pop()
         offset = page_id * page_size
         head = mapping[offset : offset + HEADER_SIZE]
+        # Most pages are leaves without overflow or buckets, for which the header and the items' flags are enough.
         is_ordinary = (
             2 <= page_id < high_water
             and len(head) == HEADER_SIZE
             and int.from_bytes(head[:8], "little") == page_id
-            and head[8] == LEAF
+            and head[FLAGS_AT] == LEAF
             and head[9] == 0
             and head[12:16] == _NO_OVERFLOW
             and not used[page_id]
         )
         if is_ordinary:
             elements = offset + HEADER_SIZE
-            end = elements + ELEMENT_SIZE * (head[10] | head[11] << 8)
+            end = elements + ELEMENT_SIZE * (head[COUNT_AT] | head[COUNT_HIGH_AT] << 8)
             if end <= offset + page_size and BUCKET_FLAG not in mapping[elements:end:ELEMENT_SIZE]:
                 used[page_id] = 1
                 continue
@@ -66,7 +70,7 @@ def unreachable_pages(view: View) -> list[int]:
             # It may be part of a loop, which would never end.
             raise view.broken(page_id, "pages that are used once", "a second reference")
         used[page_id : page_id + length] = b"\1" * length
-        if page[8] != LEAF:
+        if page[FLAGS_AT] != LEAF:
             children = view.branch(page_id).pages
             if plain_leaves is None:
                 stack.extend(children)
@@ -89,12 +93,17 @@ def unreachable_pages(view: View) -> list[int]:
                 root = decode_bucket(value).root
                 if root:
                     stack.append(root)
+    return _unused_pages(used)
+
+
+def _unused_pages(used: bytearray) -> list[int]:
+    """The positions of the zeros in `used`, which has one byte for each page."""
     free: list[int] = []
     page_id = used.find(b"\0")
     while page_id >= 0:
         end = used.find(b"\1", page_id)
         if end < 0:
-            end = high_water
+            end = len(used)
         free.extend(range(page_id, end))
         page_id = used.find(b"\0", end)
     return free

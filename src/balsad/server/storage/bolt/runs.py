@@ -23,7 +23,10 @@ from balsad.server.env.file_reads import prefetch
 from balsad.server.storage.bolt.page import (
     BRANCH,
     BUCKET_FLAG,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
+    FLAGS_AT,
     HEADER,
     HEADER_SIZE,
     LEAF,
@@ -37,8 +40,6 @@ SPARSE_BYTES: Final = 32 << 10
 """Skipping this many bytes on the disk takes less time than reading them with the kernel's read-ahead."""
 _FIRST_DATA_PAGE: Final = 2
 """Pages 0 and 1 are the meta pages."""
-_FLAGS_AT: Final = 8
-_COUNT_AT: Final = 10
 _TABLE_END_MAX: Final = HEADER_SIZE + ELEMENT_SIZE * LARGE_ITEMS_MAX
 _headers: Final[dict[int, struct.Struct]] = {}
 
@@ -197,7 +198,7 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
             yield large
             continue
         page = view.page(ids.pop())
-        if page[_FLAGS_AT] == BRANCH:
+        if page[FLAGS_AT] == BRANCH:
             levels.append(view.branch(page_id).pages[::-1])
             are_leaves.append(False)
         else:
@@ -257,7 +258,7 @@ class _Offsets:
         value_sizes: list[int] = []
         is_usual = True
         for base in range(0, len(data), self._page_size):
-            count = data[base + _COUNT_AT] | data[base + _COUNT_AT + 1] << 8
+            count = data[base + COUNT_AT] | data[base + COUNT_HIGH_AT] << 8
             table = data[base + HEADER_SIZE : base + HEADER_SIZE + ELEMENT_SIZE * count]
             if table != self._table:
                 self._read(data[base : base + self._page_size], table, count)
@@ -271,7 +272,7 @@ class _Offsets:
     def _find_buckets(self, data: bytes) -> None:
         for base in range(0, len(data), self._page_size):
             first = base + HEADER_SIZE
-            end = first + ELEMENT_SIZE * (data[base + _COUNT_AT] | data[base + _COUNT_AT + 1] << 8)
+            end = first + ELEMENT_SIZE * (data[base + COUNT_AT] | data[base + COUNT_HIGH_AT] << 8)
             if BUCKET_FLAG in data[first:end:ELEMENT_SIZE]:
                 self.are_plain = False
 

@@ -20,7 +20,10 @@ from balsad.server.storage.bolt.page import (
     BUCKET_FLAG,
     BUCKET_HEADER,
     BUCKET_HEADER_SIZE,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
+    FLAGS_AT,
     HEADER,
     HEADER_SIZE,
     LEAF,
@@ -110,8 +113,8 @@ class View:
                 inline = bucket.inline
                 if bucket.root == 0 and (
                     len(inline) < HEADER_SIZE
-                    or inline[8] != LEAF
-                    or HEADER_SIZE + ELEMENT_SIZE * (inline[10] | inline[11] << 8) > len(inline)
+                    or inline[FLAGS_AT] != LEAF
+                    or HEADER_SIZE + ELEMENT_SIZE * (inline[COUNT_AT] | inline[COUNT_HIGH_AT] << 8) > len(inline)
                 ):
                     raise self.broken(page_id, "an inline bucket to be a leaf", f"{inline[:HEADER_SIZE].hex()}")
                 self.buckets[key] = bucket
@@ -157,7 +160,7 @@ class View:
         branch = self.branches.get(page_id)
         if branch is None:
             page = self.page(page_id)
-            if page[8] != BRANCH:
+            if page[FLAGS_AT] != BRANCH:
                 raise self.broken(page_id, "a branch page", "a leaf page")
             branch = decode_branch(page)
             if not branch.pages:
@@ -176,7 +179,7 @@ class View:
                 raise self.broken(page_id, "every page once in a tree", "a page that leads back to itself")
             if page_id not in self.branches:
                 page = self.page(page_id)
-                if page[8] == LEAF:
+                if page[FLAGS_AT] == LEAF:
                     yield page
                     continue
             stack.extend(reversed(self.branch(page_id).pages))
@@ -204,7 +207,7 @@ class View:
             branch = branches.get(page_id)
             if branch is None:
                 page = self.first_page(page_id)
-                if page[8] == LEAF:
+                if page[FLAGS_AT] == LEAF:
                     if page_span(page) > 1:
                         return self._find_large(page_id, page, key)
                     if page_id == self._leaf_id:
@@ -226,7 +229,7 @@ class View:
 
     def _find_large(self, page_id: int, first: bytes, key: bytes) -> bytes | None:
         """`find_in_leaf` for a leaf with overflow, without copying its other values."""
-        count = first[10] | first[11] << 8
+        count = first[COUNT_AT] | first[COUNT_HIGH_AT] << 8
         if count > LARGE_ITEMS_MAX or isinstance(self.mapping, FileReads):  # one read takes less time than several
             return find_in_leaf(self._with_overflow(page_id, first), key)
         base = page_id * self.page_size
@@ -289,7 +292,7 @@ class View:
         branch = self.branches.get(page_id)
         if branch is None:
             page = self.page(page_id)
-            if page[8] == LEAF:
+            if page[FLAGS_AT] == LEAF:
                 collect_from_leaf(page, start, end, keys, values)
                 return
             branch = self.branch(page_id)
@@ -336,7 +339,7 @@ class View:
         batches: list[ItemBatch] = []
         following: bytes | None = None
         for page in pages:
-            count = page[10] | page[11] << 8
+            count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
             if not count:
                 continue  # an inline bucket without items
             place, key_sizes, value_sizes = packed_items(page)
@@ -351,7 +354,8 @@ class View:
                 collect_from_leaf(page, start, end, keys, values)
                 batches.append(batch_of(keys, values))
             following = last + b"\0"
-        return batches, following if left <= 0 and following is not None and following < end else None
+        has_more = left <= 0 and following is not None and following < end
+        return batches, following if has_more else None
 
     def _leaves_between(
         self, page_id: int, start: bytes, end: bytes, left: int, leaves: list[bytes], depth: int
@@ -362,8 +366,8 @@ class View:
         branch = self.branches.get(page_id)
         if branch is None:
             page = self.page(page_id)
-            if page[8] == LEAF:
-                count = page[10] | page[11] << 8
+            if page[FLAGS_AT] == LEAF:
+                count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
                 # The last leaf of the previous piece does not count again.
                 if not count or key_at(page, count - 1) < start:
                     return left
@@ -392,7 +396,7 @@ def batch_of(keys: list[bytes], values: list[bytes]) -> ItemBatch:
 def find_in_leaf(page: bytes, key: bytes) -> bytes | None:
     """The value of a key on a leaf page, or None."""
     unpack = LEAF_ELEMENT.unpack_from
-    high = page[10] | page[11] << 8
+    high = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     if high == 0:
         return None
     _, position, key_size, value_size = unpack(page, HEADER_SIZE)
@@ -403,7 +407,7 @@ def find_in_leaf(page: bytes, key: bytes) -> bytes | None:
         return page[at : at + value_size]
     low = 1
     middle = high >> 1
-    if len(key) >= 17 and key_size >= 17:
+    if len(key) >= 17 and key_size >= 17:  # the size of a revision: 8 bytes main, "_", 8 bytes sub
         # Revisions on a leaf are mostly consecutive, by main or by sub: calculate the probable place.
         middle = int.from_bytes(key[:8], "big") - int.from_bytes(actual[:8], "big")
         if middle == 0:

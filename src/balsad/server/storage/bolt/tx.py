@@ -25,7 +25,10 @@ from balsad.server.storage.bolt.meta import NO_FREELIST, Meta, encode_meta
 from balsad.server.storage.bolt.page import (
     BUCKET_FLAG,
     BUCKET_HEADER,
+    COUNT_AT,
+    COUNT_HIGH_AT,
     ELEMENT_SIZE,
+    FLAGS_AT,
     HEADER_SIZE,
     LEAF,
     Branch,
@@ -49,6 +52,8 @@ KEYS_PER_PAGE_MIN: Final = 2
 """bbolt does not split a page with fewer than twice as many keys, so that large values share overflow pages."""
 _LARGE_PAGES: Final = 8
 """A leaf of this many pages is split after any key: copying it takes long, and a split wastes little."""
+_BUFFERS_PER_WRITE_MAX: Final = 1000
+"""pwritev accepts at most 1024."""
 
 
 class Run:
@@ -134,7 +139,7 @@ class WriteTx:
             return True
         if page_id in self.leaves:
             return False
-        return page_id in self.view.branches or self.view.first_page(page_id)[8] != LEAF
+        return page_id in self.view.branches or self.view.first_page(page_id)[FLAGS_AT] != LEAF
 
     def _level(self, page_id: int) -> int:
         level = 0
@@ -221,7 +226,11 @@ class WriteTx:
         if not right.pages:
             return left
         if left.level == right.level:
-            small = right.pages[0] if right.shrunk else left.pages[0] if left.shrunk else 0
+            small = 0  # a nearly empty page, to be merged with a neighbour
+            if right.shrunk:
+                small = right.pages[0]
+            elif left.shrunk:
+                small = left.pages[0]
             left.keys.extend(right.keys)
             left.pages.extend(right.pages)
             left.shrunk = False
@@ -279,7 +288,7 @@ class WriteTx:
 
     def _apply_to_leaf(self, page_id: int, keys: list[bytes], values: list[bytes | None], start: int, end: int) -> Run:
         page = self._page(page_id)
-        count = page[10] | page[11] << 8
+        count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         if self._leaf_flags == 0 and any(leaf_flags(page)):
             raise self.view.broken(page_id, "plain keys in a bucket that is written to", "a bucket inside it")
         if count == 0 or keys[start] > key_at(page, count - 1):
@@ -316,11 +325,12 @@ class WriteTx:
             if value is not None:
                 new_keys.append(keys[i])
                 new_values.append(value)
-        count = page[10] | page[11] << 8
+        count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         if count:
             size = used_size(page)
-            full = not new_keys or size + leaf_size(new_keys[:1], new_values[:1]) - HEADER_SIZE > self.page_size
-            if full and (not new_keys or count >= 2 * KEYS_PER_PAGE_MIN or size > self.page_size * _LARGE_PAGES):
+            is_full = size + leaf_size(new_keys[:1], new_values[:1]) - HEADER_SIZE > self.page_size
+            may_split = count >= 2 * KEYS_PER_PAGE_MIN or size > self.page_size * _LARGE_PAGES
+            if not new_keys or (is_full and may_split):
                 run = Run(0, [key_at(page, 0)], [page_id])
                 return self._join(run, self._put_leaves(new_keys, new_values))
         leaf_keys, leaf_values = decode_leaf(page)
@@ -395,7 +405,7 @@ class WriteTx:
         while self._is_branch(page_id):
             page_id = self._branch(page_id).pages[-1]
         page = self._page(page_id)
-        count = page[10] | page[11] << 8
+        count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         return count == 0 or key > key_at(page, count - 1)
 
     def update(
@@ -466,7 +476,7 @@ class WriteTx:
         next_page = -1
         for page_id in sorted(self.leaves):
             page = self.leaves[page_id]
-            if page_id == next_page and len(writes[-1][1]) < 1000:
+            if page_id == next_page and len(writes[-1][1]) < _BUFFERS_PER_WRITE_MAX:
                 writes[-1][1].append(page)
             else:
                 writes.append((page_id * self.page_size, [page]))

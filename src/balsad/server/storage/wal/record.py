@@ -135,7 +135,7 @@ def encode_batch(entries: list[Entry], hard_state: HardState | None, crc: int) -
             continue
         data = heads[at] + payload
         crc = crc32c(data, crc)
-        if crc < 268435456:
+        if crc < 268435456:  # 2**28: a varint of fewer than five bytes
             frames.append(frame_record(ENTRY, crc, data))
             continue
         # The usual record: its checksum takes five bytes.
@@ -168,7 +168,9 @@ def encode_batch(entries: list[Entry], hard_state: HardState | None, crc: int) -
 def decode_frame_head(head: bytes, pos: int) -> tuple[int, int]:
     """The sizes of record and padding from the length field at `pos`."""
     field = int.from_bytes(head[pos : pos + 8], "little")
-    return field & _SIZE_MASK, (field >> 56) & 7 if field >> 63 else 0
+    has_padding = field >> 63
+    padding = (field >> 56) & 7 if has_padding else 0
+    return field & _SIZE_MASK, padding
 
 
 def decode_record(buffer: bytes, pos: int, end: int) -> tuple[int, int, bytes]:

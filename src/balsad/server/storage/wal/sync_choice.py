@@ -23,8 +23,10 @@ SLOW_S: Final = 0.01
 QUICK_S: Final = 0.002
 """With a fast disk some syncs take less than this, even with large batches."""
 HOLD_S: Final = 1.0
+"""How long the helper stays in use after a slow sync. It doubles, up to HOLD_MAX_S, if that keeps happening."""
 HOLD_MAX_S: Final = 30.0
 ROW: Final = 16
+"""The number of syncs in a series, after which the quickest of them decides."""
 
 
 class SyncChoice:

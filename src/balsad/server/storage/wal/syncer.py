@@ -110,7 +110,7 @@ class Syncer:
         if self.choice is None:
             return
         if seconds > QUICK_S:
-            # Not needed for a short sync.
+            # Subtract the time in which the syncing process (0: this thread) waited for a CPU: that is not the disk's.
             pid = 0 if self.is_inline or self.waiter is None else self.waiter.pid
             waited = self._cpu_wait_s(pid)
             seconds -= waited - self._cpu_waits.get(pid, 0.0)
