@@ -117,6 +117,7 @@ def _write(disk: Disk, source: DataDir, staging: UnpublishedDir, with_v3: bool, 
 
 def _placeholder(unix_ms: int) -> Cluster:
     """A placeholder cluster. A member started on it without --force-new-cluster finds no peers."""
+    # Member and cluster get consecutive IDs in etcd's format: five bytes of milliseconds, and a counter.
     first = (unix_ms & ((1 << 40) - 1)) << 8
     member = Member(id=first + 1, name=_PLACEHOLDER_NAME, peer_urls=(_PLACEHOLDER_URL,))
     return Cluster.from_members(first + 2, [member], server_version=Version.parse(ETCD_VERSION))
@@ -156,7 +157,8 @@ def _translated(entry: Entry, with_v3: bool) -> Entry:
     if request.HasField("cluster_member_attr_set"):
         log.info("ignoring cluster_member_attr_set")
         return empty
-    return entry if with_v3 or not request.HasField("header") else empty
+    is_v3_request = request.HasField("header")
+    return empty if is_v3_request and not with_v3 else entry
 
 
 def _translated_v2(entry: Entry, data: bytes, empty: Entry) -> Entry:

@@ -88,8 +88,13 @@ def last_revision(view: View) -> int:
 
 
 def _last_key(view: View, page_id: int) -> bytes:
-    """It reads one page of each level, which may be on another host. Empty for an inline bucket or an empty leaf."""
-    for _ in range(DEPTH_MAX if page_id else 0):
+    """The last key of the tree with this root page; empty for an inline bucket (root 0) or an empty leaf.
+
+    It reads only one page of each level, because the file may be on another host.
+    """
+    if not page_id:
+        return b""
+    for _ in range(DEPTH_MAX):
         if (page := view.page(page_id))[8] == LEAF:
             return max(decode_leaf(page)[0], default=b"")
         page_id = view.branch(page_id).pages[-1]

@@ -31,6 +31,7 @@ from balsad.server.storage.errors import StorageError
 _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
 _META_BYTES: Final = 80
 _BATCH_BYTES: Final = 16 << 20
+_ROW_OVERHEAD_BYTES: Final = 200
 _UNREADABLE: Final = (StorageError, struct.error, IndexError, ValueError)
 
 Row = tuple[bytes, bytes]
@@ -81,7 +82,10 @@ class DamagedDb:
         if len(self._mapping) < meta.high_water * meta.page_size:
             return f"the file has {len(self._mapping)} of {meta.high_water * meta.page_size} bytes"
         view = self.view(meta)
-        return "the list of buckets is unreadable" if view is None else next(iter(check(view)), "")
+        if view is None:
+            return "the list of buckets is unreadable"
+        problems = check(view)
+        return problems[0] if problems else ""
 
     def newest_view(self) -> View | None:
         return next((view for meta in self.metas if (view := self.view(meta)) is not None), None)
@@ -166,8 +170,10 @@ def key_row(key: bytes, value: bytes) -> KeyValue | None:
         stored = KeyValue.FromString(value)
     except (ValueError, DecodeError):
         return None
-    # An empty value is the mark of a restore with --bump-revision.
-    return stored if not value or (stored.key and (is_tombstone or stored.mod_revision == revision)) else None
+    if not value:
+        return stored  # the mark of a restore with --bump-revision
+    fits_row_key = is_tombstone or stored.mod_revision == revision
+    return stored if stored.key and fits_row_key else None
 
 
 def _put_all(backend: Backend, bucket: bytes, rows: Iterator[Row]) -> int:
@@ -176,7 +182,7 @@ def _put_all(backend: Backend, bucket: bytes, rows: Iterator[Row]) -> int:
     for key, value in rows:
         backend.put(bucket, key, value)
         count += 1
-        pending_bytes += len(key) + len(value) + 200
+        pending_bytes += len(key) + len(value) + _ROW_OVERHEAD_BYTES
         if pending_bytes > _BATCH_BYTES:
             backend.commit()
             pending_bytes = 0

@@ -92,7 +92,7 @@ def _target(text: str) -> Version:
 def _migrate(backend: Backend, target: Version, disk: Disk, places: DataDir, *, force: bool) -> Migrated:
     schema.create_all_buckets(backend)
     written = schema.read_storage_version(backend)
-    if not written and not schema.read_consistent_index(backend)[1]:
+    if not written and not _has_term(backend):
         log.error("failed to detect storage version. Please make sure you are using data dir from etcd v3.5 and older")
         raise OpsError("missing term information")
     before = Version.parse(written or LEVEL_3_5.cluster_version)
@@ -124,6 +124,12 @@ def _migrate(backend: Backend, target: Version, disk: Disk, places: DataDir, *, 
     return migrated
 
 
+def _has_term(backend: Backend) -> bool:
+    """Whether the db records the term of its last entry, as etcd does since 3.5."""
+    _, term = schema.read_consistent_index(backend)
+    return term != 0
+
+
 def _warn_of_v2_content(disk: Disk, places: DataDir) -> None:
     # Unreadable data is reported when the member starts.
     with contextlib.suppress(OpsError):
@@ -153,6 +159,7 @@ def _check_log(disk: Disk, places: DataDir, target: Version) -> None:
 
 
 def _needed_by(entries: Iterable[Entry]) -> Version | None:
+    """The lowest release that may read these entries; None if they name none."""
     needed = None
     for entry in entries:
         if entry.type == EntryType.NORMAL and _TEST_TAG in entry.data:

@@ -23,6 +23,7 @@ SECTOR_BYTES: Final = 512
 """A db is a whole number of them, so anything after the last one is a snapshot's checksum."""
 _COPY_BYTES: Final = 1 << 20
 _REGION_BITS: Final = 18
+"""A region is 256 KiB of a file: the unit in which progress is counted and changes are noted."""
 
 
 class FileSlices:
@@ -55,21 +56,25 @@ class _SourceSlices(FileSlices):
         self._fd = fd
         self._changed_regions = changed_regions
         self._region = -1
-        """That of the last read, which `read` has counted."""
+        """The region of the last read, which `read` has counted as progress."""
 
     def __getitem__(self, index: slice, /) -> bytes:
         start, stop, step = index.indices(self._length)
         if stop <= start:
             return b""
         region = start >> _REGION_BITS
-        if region == self._region == stop >> _REGION_BITS and step == 1 and region not in self._changed_regions:
+        is_in_last_region = region == self._region == stop >> _REGION_BITS
+        if is_in_last_region and step == 1 and region not in self._changed_regions:
             return os.pread(self._fd, stop - start, start)
         self._region = region
         return self._read(stop - start, start)[::step]
 
 
 class ReadCounter:
-    """Reports each region of a file when it is first read, so that one pass adds up to the size of the file."""
+    """Reports each region of a file when it is first read, so that one pass adds up to the size of the file.
+
+    `advance` gets the number of newly read bytes. Its default, `int`, ignores them.
+    """
 
     def __init__(self, advance: Callable[[int], object] = int) -> None:
         self.restart(advance)
@@ -121,7 +126,7 @@ class CopyOnWriteDisk(ScratchDisk):
         self._written = bytearray(os.fstat(self._source_fd).st_size // SECTOR_BYTES)
         """1 for each sector of the source that has been replaced."""
         self._changed_regions = set[int]()
-        """Those that were written, or that reach beyond the source."""
+        """The regions that were written, or that reach beyond the source."""
         self._open_fds = {self._changes_fd}
         os.ftruncate(self._changes_fd, len(self._written) * SECTOR_BYTES)
 

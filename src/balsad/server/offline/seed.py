@@ -28,7 +28,9 @@ _EMPTY_SEGMENT_BYTES = 1 << 16
 
 
 def seed_empty(disk: Disk, place: DataDir, member_id: int, cluster_id: int, version: Version) -> None:
-    """The member learns the addresses of the others from their first requests. Raises: StorageError, OSError.
+    """Write the data directory. The member learns the addresses of the others from their first requests.
+
+    Raises: StorageError, OSError.
 
     `version` is the cluster's. A balsad member takes its level from the storage version, which exists from 3.6 on.
     """

@@ -28,7 +28,7 @@ def shrink(
     """Drop all history, release the free pages, and clear the NOSPACE alarms. The file is not synced.
 
     A file below `harmless_bytes` is not rewritten if that would hardly shrink it. A member raises the alarm again if
-    the file is still too large. Raises: OpsError.
+    the file is still too large. `on_rewrite` is called before a rewrite. Raises: OpsError.
     """
     try:
         backend = Backend.open(disk or ScratchDisk(), path, sync=False, free_pages_later=True)
@@ -49,8 +49,9 @@ def shrink(
             backend.commit()
             backend.find_free_pages()
             # Deleted rows also leave partly filled pages, which do not count as free.
-            is_dense = sum(job.deleted for job in jobs) <= _NEGLIGIBLE_SHARE * store.key_count
-            is_dense &= backend.size - backend.size_in_use <= _NEGLIGIBLE_SHARE * backend.size
+            has_deleted_few = sum(job.deleted for job in jobs) <= _NEGLIGIBLE_SHARE * store.key_count
+            has_few_free_pages = backend.size - backend.size_in_use <= _NEGLIGIBLE_SHARE * backend.size
+            is_dense = has_deleted_few and has_few_free_pages
             if not is_dense or backend.size >= harmless_bytes:
                 on_rewrite()
                 defragment(backend)

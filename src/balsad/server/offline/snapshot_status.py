@@ -42,12 +42,15 @@ def snapshot_status(path: str, disk: Disk | None = None) -> SnapshotStatus:
         check_pages(view)
         contents = hash_contents(view)
         version = view.get(schema.META, schema.STORAGE_VERSION) if schema.META in view.buckets else None
+        revision = last_revision(view)
+        if version is None:
+            total_key = contents.item_count
+        else:
+            total_key = store_of(path, view).range(_ALL, _ALL, count_only=True).count
         return SnapshotStatus(
             hash=contents.value,
-            revision=last_revision(view),
-            total_key=contents.item_count
-            if version is None
-            else store_of(path, view).range(_ALL, _ALL, count_only=True).count,
+            revision=revision,
+            total_key=total_key,
             total_size=view.high_water * view.page_size,
             version="" if version is None else version.decode("utf-8", "replace"),
         )

@@ -42,7 +42,7 @@ class V2Content:
     """The users and roles that exist there, such as `/users/alice`."""
     key_count: int = 0
     key_bytes: int = 0
-    """Of all keys below `keys`, with their values."""
+    """The size of all keys below `keys`, with their values."""
     has_bare_requests: bool = False
     """Whether the log has a v2 request of any kind as a whole entry. etcd 3.5 publishes its members with those."""
 
@@ -100,7 +100,7 @@ def find_v2_content(data_dir: str, wal_dir: str = "", *, disk: Disk | None = Non
 
 
 def _sizes(node: NodeView) -> list[int]:
-    """Of each key at or below a node, with its value."""
+    """The size in bytes of each key at or below a node, with its value."""
     if node.is_dir:
         return [size for child in node.nodes or () for size in _sizes(child)]
     return [len(f"{node.key.removeprefix(KEYS_NAMESPACE)}{node.value or ''}".encode(errors="surrogateescape"))]

@@ -50,7 +50,10 @@ class ReplayedTree:
 
 
 def replay_tree(data_dir: str) -> ReplayedTree:
-    """Entries above the commit index are applied too. Nothing is changed. Raises: OpsError, OSError."""
+    """Rebuild the v2 tree of a data directory, which is not changed. Entries above the commit index are applied too.
+
+    Raises: OpsError, OSError.
+    """
     place = DataDir(data_dir)
     with scan_log(place.wal) as log:
         tree, start = _newest_tree(place, log)
@@ -66,7 +69,8 @@ def replay_tree(data_dir: str) -> ReplayedTree:
         is_end_known = all(defect.is_torn for defect in log.damage_at_end)
         # The entries of a restored member do not contain the keys of its first snapshot.
         is_start_known = bool(start) or not log.may_be_restored
-        return ReplayedTree(tree, is_start_known and is_end_known and end >= max(log.last_index, log.snapshot_index))
+        has_reached_end = end >= max(log.last_index, log.snapshot_index)
+        return ReplayedTree(tree, is_complete=is_start_known and is_end_known and has_reached_end)
 
 
 def _newest_tree(place: DataDir, log: ScannedLog) -> tuple[Store, int]:

@@ -141,10 +141,11 @@ def scan_log(wal_dir: str) -> Iterator[ScannedLog]:
 
 
 def _scan_segment(log: ScannedLog, path: str, data: mmap.mmap, end_of_data: int, *, is_last: bool) -> None:
+    """Add the intact records of one segment to `log`, and the damage between them. Only zeros follow `end_of_data`."""
     offset = 0
     if not end_of_data:
         log.add_damage(Damage(path, 0, "the file contains only zeros"))
-    previous_crc: int | None = None
+    previous_crc: int | None = None  # None at the start, and after a search for the next frame
     while offset < end_of_data:
         start = offset + FRAME_HEAD_BYTES
         size, padding = record.decode_frame_head(data[offset:start], 0)
@@ -167,12 +168,15 @@ def _scan_segment(log: ScannedLog, path: str, data: mmap.mmap, end_of_data: int,
             is_torn = is_last and _is_torn(data, start, following)
             log.add_damage(Damage(path, offset, reason, is_torn))
         previous_crc = crc
-        if reason and not (size and following < len(data) and _FRAME.match(data, following)):
-            following, previous_crc = _next_frame(data, start, end_of_data), None
+        if reason:
+            is_length_plausible = size and following < len(data) and _FRAME.match(data, following)
+            if not is_length_plausible:
+                following, previous_crc = _next_frame(data, start, end_of_data), None
         offset = following
 
 
 def _is_torn(data: mmap.mmap, start: int, end: int) -> bool:
+    """Whether the damaged record from `start` to `end` looks like a write that a crash interrupted."""
     if end == start:  # a length field of zero
         return not any(data[start : start + -start % SECTOR_BYTES])
     if end > len(data):
