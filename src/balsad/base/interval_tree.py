@@ -154,7 +154,7 @@ class IntervalTree(Generic[V]):
         """Values of all ranges that contain `key`, in the order of the ranges."""
         matches: list[V] = []
         if self._root is not None:
-            self._collect(self._root, key, key, True, False, matches)
+            self._collect(self._root, key, key, stop_included=True, is_open=False, matches=matches)
         return matches
 
     def intersect(self, key: bytes, end: bytes) -> list[V]:
@@ -162,7 +162,7 @@ class IntervalTree(Generic[V]):
         start, stop, is_open = _bounds(key, end)
         matches: list[V] = []
         if self._root is not None and (is_open or start < stop):
-            self._collect(self._root, start, stop, False, is_open, matches)
+            self._collect(self._root, start, stop, stop_included=False, is_open=is_open, matches=matches)
         return matches
 
     def items(self) -> Iterator[tuple[bytes, bytes, V]]:
@@ -218,6 +218,7 @@ class IntervalTree(Generic[V]):
     def _collect(
         self, node: _Node[V], start: bytes, stop: bytes, stop_included: bool, is_open: bool, matches: list[V]
     ) -> None:
+        """Add the values below `node` whose ranges overlap `start` to `stop`. With `is_open`, there is no `stop`."""
         left = node.left
         if left is not None and (left.highest_open or left.highest > start):
             self._collect(left, start, stop, stop_included, is_open, matches)

@@ -21,6 +21,7 @@ NAME_BYTES_MAX: Final = 128
 ROWS_MAX: Final = 512
 _CALL_BYTES: Final = 4096
 """A call or an open watch weighs as much as this many bytes."""
+# Three alternatives: a Kubernetes kind; up to three segments that are no IDs (decimal, or long hexadecimal); a word.
 _PREFIX: Final = re.compile(
     rb"/(?:registry|kubernetes\.io|openshift\.io)/(?:services/|[^/.]*\.[^/]*/)?[^/]+/?"
     rb"|/?(?:(?![0-9]+/|[0-9a-f-]{12,}/)[^/]+/){1,3}"

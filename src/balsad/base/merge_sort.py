@@ -17,7 +17,7 @@ Key = TypeVar("Key", str, bytes, tuple[Any, int])
 _RUN: Final = 4096
 """Number of keys sorted in one piece."""
 _CHUNK_KEYS: Final = 1024
-"""Approximate number of keys in a output list."""
+"""Approximate number of keys in an output list."""
 _SAMPLED: Final = 64
 """Distance of the sampled keys that decide where to cut."""
 
@@ -28,8 +28,8 @@ class MergeSort(Generic[Key]):
     def __init__(self, keys: Iterable[Key]) -> None:
         self._keys: Iterator[Key] = iter(keys)
         self._runs: list[list[Key]] = []
-        self._places: list[int] = []
-        self._cuts: Iterator[Key] | None = None
+        self._places: list[int] = []  # for each run, how many of its keys are merged
+        self._cuts: Iterator[Key] | None = None  # the upper ends of the key ranges; None until all runs are sorted
         self.chunks: list[list[Key]] = []
 
     def step(self, count: int) -> bool:
@@ -53,6 +53,7 @@ class MergeSort(Generic[Key]):
         return False
 
     def _cut(self) -> None:
+        """Choose the key ranges from a sample of all runs. A single run is the result already."""
         runs = self._runs
         if len(runs) < 2:
             self._take(runs[0] if runs else [])
@@ -64,6 +65,7 @@ class MergeSort(Generic[Key]):
         self._places = [0] * len(runs)
 
     def _merge_up_to(self, cut: Key | None) -> int:
+        """Merge the keys below `cut`, or with None all that are left; returns their number."""
         places = self._places
         merged: list[Key] = []
         for number, run in enumerate(self._runs):
@@ -77,6 +79,7 @@ class MergeSort(Generic[Key]):
         return len(merged)
 
     def _take(self, merged: list[Key]) -> None:
+        """Append sorted keys to `chunks`, in pieces of equal length."""
         pieces = -(-len(merged) // _CHUNK_KEYS)
         for piece in range(pieces):
             self.chunks.append(merged[len(merged) * piece // pieces : len(merged) * (piece + 1) // pieces])

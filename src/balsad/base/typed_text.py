@@ -82,7 +82,8 @@ def tidy_variables(environ: MutableMapping[str, str], *prefixes: str) -> list[st
         # In a secret, only the line ending is certain to be a mistake.
         is_secret = bare.endswith(("PASSWORD", "_USER"))
         tidy = text.rstrip("\r\n") if is_secret else _bare(text.strip(SPACES))
-        if (tidy != text and not os.path.lexists(text)) or bare != name:
+        has_untidy_value = tidy != text and not os.path.lexists(text)
+        if has_untidy_value or bare != name:
             del environ[name]
             environ[bare] = tidy
             changed.append(bare)
@@ -90,6 +91,7 @@ def tidy_variables(environ: MutableMapping[str, str], *prefixes: str) -> list[st
 
 
 def _bare(text: str) -> str:
+    """A variable's value without its quotation marks and its trailing comment."""
     quote = text[:1]
     if quote in ("'", '"'):
         end = text.find(quote, 1)

@@ -30,6 +30,14 @@ _FIELD_NUMBER_MAX: Final = (1 << 29) - 1
 GROUPS_MAX: Final = 100
 """Maximum depth of nested groups; no message of etcd has any."""
 
+# Wire types: the low three bits of a tag. The bits above them are the field's number.
+_VARINT: Final = 0
+_FIXED_64: Final = 1
+_LENGTH_DELIMITED: Final = 2
+_GROUP_START: Final = 3
+_GROUP_END: Final = 4
+_FIXED_32: Final = 5
+
 
 class WireError(ValueError):
     """The bytes are not a valid protocol-buffer message."""
@@ -39,9 +47,9 @@ def uvarint(value: int) -> bytes:
     """The varint of a number 0 <= value < 2**64."""
     if value < 16384:
         return LAST[value]
-    if value < 268435456:
+    if value < 268435456:  # 2**28
         return MORE[value & 16383] + LAST[value >> 14]
-    if value < 4398046511104:
+    if value < 4398046511104:  # 2**42
         return MORE[value & 16383] + MORE[(value >> 14) & 16383] + LAST[value >> 28]
     return MORE[value & 16383] + MORE[(value >> 14) & 16383] + uvarint(value >> 28)
 
@@ -82,18 +90,18 @@ def to_int64(value: int) -> int:
 def skip_field(data: bytes, pos: int, tag: int) -> int:
     """The offset after the field whose tag was just read. Raises WireError."""
     kind = tag & 7
-    if kind == 3:
+    if kind == _GROUP_START:
         return _skip_group(data, pos, tag)
     if not 0 < tag >> 3 <= _FIELD_NUMBER_MAX:
         raise WireError(f"field number {tag >> 3}")
-    if kind == 0:
+    if kind == _VARINT:
         return read_uvarint(data, pos)[1]
-    if kind == 2:
+    if kind == _LENGTH_DELIMITED:
         size, pos = read_uvarint(data, pos)
         pos += size
-    elif kind == 5:
+    elif kind == _FIXED_32:
         pos += 4
-    elif kind == 1:
+    elif kind == _FIXED_64:
         pos += 8
     else:
         raise WireError(f"illegal wire type {kind}")
@@ -120,12 +128,12 @@ def _skip_group(data: bytes, pos: int, tag: int) -> int:
             raise WireError(f"field number {tag >> 3}")
         tag, pos = read_uvarint(data, pos)
         kind = tag & 7
-        if kind == 4:
+        if kind == _GROUP_END:
             if open_tags.pop() != tag - 1:
                 raise WireError("group ends with another field number")
             if not open_tags:
                 return pos
-        elif kind == 3:
+        elif kind == _GROUP_START:
             if len(open_tags) == GROUPS_MAX:
                 raise WireError("groups within groups")
             open_tags.append(tag)
@@ -135,7 +143,7 @@ def _skip_group(data: bytes, pos: int, tag: int) -> int:
 
 def bytes_field(number: int, value: bytes) -> bytes:
     """A length-delimited field, also when it is empty."""
-    return uvarint(number << 3 | 2) + uvarint(len(value)) + value
+    return uvarint(number << 3 | _LENGTH_DELIMITED) + uvarint(len(value)) + value
 
 
 def split_field(message: bytes, number: int) -> tuple[list[bytes], bytes]:
@@ -146,7 +154,7 @@ def split_field(message: bytes, number: int) -> tuple[list[bytes], bytes]:
     while pos < len(message):
         tag, after_tag = read_uvarint(message, pos)
         end = skip_field(message, after_tag, tag)
-        if tag == number << 3 | 2:
+        if tag == number << 3 | _LENGTH_DELIMITED:
             values.append(message[read_uvarint(message, after_tag)[1] : end])
         else:
             others.append(message[pos:end])

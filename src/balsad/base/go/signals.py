@@ -58,6 +58,8 @@ def _quit(number: int, frame: FrameType | None) -> None:
 
 
 class _Stack:
+    """State of `write_stacks_at_once`: the signal stack, kept alive here, and whether a C handler writes the traces."""
+
     memory: object = None
     has_written = False
 

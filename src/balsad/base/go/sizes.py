@@ -8,6 +8,7 @@ _UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def humanize_bytes(size: int) -> str:
+    """The size in decimal units, with one decimal place below 10."""
     if size < 10:
         return f"{size} B"
     unit = 0

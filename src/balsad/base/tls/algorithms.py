@@ -11,6 +11,7 @@ from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.der import children, content
 
 _NULL: Final = (0x05, b"")
+# Object identifiers, and their common prefixes, as the content of their DER elements.
 _PKCS1: Final = bytes.fromhex("2a864886f70d0101")
 _X962: Final = bytes.fromhex("2a8648ce3d")
 _SHA2: Final = bytes.fromhex("6086480165030402")
@@ -53,7 +54,8 @@ def has_supported_key(certificate: Certificate) -> bool:
             raise ValueError("invalid RSA public key")
         return 1 < exponent <= _EXPONENT_MAX
     if kind == _EC:
-        if not parameters or parameters[0][1] not in _NIST_CURVES or not key.startswith(_UNCOMPRESSED_POINT):
+        curve = parameters[0][1] if parameters else b""
+        if curve not in _NIST_CURVES or not key.startswith(_UNCOMPRESSED_POINT):
             raise ValueError("unsupported elliptic curve")
         return True
     return kind == _ED25519
@@ -65,6 +67,8 @@ def signature_algorithm(certificate: Certificate) -> tuple[str, str]:
         (_, kind), *parameters = children(certificate.algorithm)
         if kind != _PSS:
             return _SIGNATURES.get(kind, UNSUPPORTED)
+        # RSA-PSS has parameters. Go requires the mask MGF1 with the same digest, and a salt as long as that digest.
+        # `children` returns (tag, content) pairs, so [0][1] is the content of the first element.
         fields = dict(children(parameters[0][1]))
         digest = children(content(fields[_PSS_HASH]))[0][1]
         (_, mask), (_, mask_digest) = children(content(fields[_PSS_MASK]))

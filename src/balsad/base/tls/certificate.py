@@ -28,6 +28,7 @@ from balsad.base.tls.der import (
 )
 from balsad.base.tls.names import PeerCertificate
 
+# Constants of type bytes are object identifiers, those of type int are DER tags.
 ANY_PURPOSE: Final = b"\x55\x1d\x25\x00"
 _VERSION: Final = 0xA0
 _EXTENSIONS: Final = 0xA3
@@ -51,6 +52,7 @@ class Certificate:
     def __init__(self, der: bytes) -> None:
         """Raises: DerError."""
         self.der = der
+        # `enter` and `element` return where an element's content starts and ends. The next element begins at that end.
         at, end = enter(der, 0, len(der))
         at, end = enter(der, at, end)
         tag, start, after = element(der, at, end)

@@ -70,11 +70,13 @@ class ChainSearch:
         return self._extend([leaf])
 
     def _passes(self, fault: str) -> bool:
+        """Whether there is no fault; otherwise it becomes the `refusal`. The `_fault` methods return "" for none."""
         if fault:
             self.refusal = fault
         return not fault
 
     def _extend(self, chain: list[Link]) -> list[Link]:
+        """Continue a partial chain up to a root, trying trusted issuers first; empty if that is not possible."""
         for candidates, is_root in ((self._trusted, True), (self._shown[1:], False)):
             for parent in candidates:
                 if parent.subject != chain[-1].issuer or _is_among(parent, chain):
@@ -85,8 +87,9 @@ class ChainSearch:
                 fault = self._issuer_fault(parent, chain, is_root=is_root) or self._certificate_fault(parent)
                 if self._passes(fault) and self._has_signed(parent, chain[-1]):
                     longer = [*chain, parent]
-                    if found := self._complete(longer) if is_root else self._extend(longer):
-                        return found
+                    valid_chain = self._complete(longer) if is_root else self._extend(longer)
+                    if valid_chain:
+                        return valid_chain
         return []
 
     def _complete(self, chain: list[Link]) -> list[Link]:

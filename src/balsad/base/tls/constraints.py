@@ -39,6 +39,7 @@ class NameConstraints:
         return all(kind in SUPPORTED_KINDS for kind, _ in self._permitted + self._excluded)
 
     def allows(self, name: Name) -> bool:
+        """Whether the name is within a permitted subtree, if its kind has any, and within no excluded one."""
         kind, value = name
         permitted = [bound for bound_kind, bound in self._permitted if bound_kind == kind]
         excluded = [bound for bound_kind, bound in self._excluded if bound_kind == kind]
@@ -57,7 +58,8 @@ class NameConstraints:
 
         if domain.startswith(b"*") and b"." in domain:
             # A wildcard also stands for the excluded hosts of its domain.
-            if domain.partition(b".")[2] in [bound.lower().partition(b".")[2] for bound in excluded]:
+            excluded_parents = [bound.lower().partition(b".")[2] for bound in excluded]
+            if domain.partition(b".")[2] in excluded_parents:
                 return False
         return (not permitted or any(map(is_within, permitted))) and not any(map(is_within, excluded))
 
@@ -80,7 +82,9 @@ def _parse_subtrees(subtrees: bytes) -> list[Name]:
         (kind, value), *_ = children(subtree)
         if kind == IP:
             host_bits = int.from_bytes(bytes(byte ^ 0xFF for byte in value[len(value) // 2 :]))
-            if len(value) not in (8, 32) or host_bits & (host_bits + 1):
+            # The value is an address and a mask, IPv4 or IPv6. The mask's zeros must all be at its end.
+            is_prefix_mask = not host_bits & (host_bits + 1)
+            if len(value) not in (8, 32) or not is_prefix_mask:
                 raise ValueError("invalid IP constraint")
         elif kind == EMAIL and b"@" in value:
             _mailbox(value)
@@ -113,6 +117,7 @@ def _checked_domain(domain: bytes) -> bytes:
 
 
 def _mailbox(address: bytes) -> tuple[bytes, bytes]:
+    """The local part and the lower-case domain of an email address. Raises ValueError."""
     match = re.fullmatch(_MAILBOX, address)
     if match is None:
         raise ValueError("invalid email address")

@@ -67,6 +67,7 @@ _CERTIFICATE: Final = 11
 _TLS_13: Final = 0x0304
 _NO_COMPRESSION: Final = 1 << 32 | 1 << 33
 """OpenSSL's SSL_OP_NO_TX_CERTIFICATE_COMPRESSION and _RX_: compressed certificates cannot be read here."""
+# Values of `SSLCertVerificationError.verify_code`.
 _HOSTNAME_MISMATCH: Final = 62
 _NO_REASON: Final = 1
 _REJECTED: Final = 28
@@ -148,7 +149,7 @@ class TrustContext(ssl.SSLContext):
     _roots: tuple[bytes, ...] = ()
     _root_directories = ""
     _plain: Callable[[], ssl.SSLContext]
-    _names_count = False
+    _names_count = False  # `check_hostname`, while this class compares the names instead of OpenSSL
     _allowed: AllowedNames | None = None
 
     def trust(self, plain: Callable[[], ssl.SSLContext], allowed: AllowedNames | None = None) -> None:
@@ -237,10 +238,14 @@ class TrustContext(ssl.SSLContext):
             ssl_object.outgoing = outgoing
             ssl_object.bypass_wrappers()
             dialed = DIALED.get()
-            ssl_object.socket = ACCEPTED.get() if server_side else dialed.pop() if dialed else None
+            if server_side:
+                ssl_object.socket = ACCEPTED.get()
+            else:
+                ssl_object.socket = dialed.pop() if dialed else None
         return ssl_object
 
     def _on_message(self, connection: Any, direction: str, version: int, kind: int, message: int, data: bytes) -> None:
+        """OpenSSL's callback for each message: check the peer's certificates, and switch to a context that agrees."""
         if message != _CERTIFICATE or kind != _HANDSHAKE or direction != "read" or connection is None:
             return
         if self.verify_mode == ssl.CERT_NONE:
@@ -313,10 +318,10 @@ def _add(context: ssl.SSLContext, certificate: bytes, mark: bytes) -> None:
 
 def _certificates(message: bytes, has_extensions: bool) -> tuple[bytes, ...]:
     """The certificates in a Certificate message. Raises: DerError. Source: RFC 8446, 4.4.2; RFC 5246, 7.4.2."""
-    at = 4
+    at = 4  # after the message's type and length
     if has_extensions:
         at += 1 + message[at]  # the context of a request after the handshake
-    at += 3
+    at += 3  # the length of the list; each certificate has such a length, too
     encoded = []
     while at < len(message):
         end = at + 3 + int.from_bytes(message[at : at + 3], "big")

@@ -36,7 +36,7 @@ _ALPHABETS: Final = {_NUMERIC: b"0123456789 ", _PRINTABLE: b"abcdefghijklmnopqrs
 
 
 class Link(Certificate):
-    """Times are UTC, as YYYYMMDDhhmmssZ, which sorts in their order."""
+    """A fully parsed certificate. Its times are UTC, as YYYYMMDDhhmmssZ, which sorts in their order."""
 
     def __init__(self, der: bytes) -> None:
         """Raises ValueError if Go cannot parse the certificate."""
@@ -46,7 +46,8 @@ class Link(Certificate):
         self.not_before, self.not_after = (_time(*field) for field in children(self.validity))
         self.has_supported_key = has_supported_key(self)
         basic = dict(children(content(extensions.get(_BASIC_CONSTRAINTS, _EMPTY))))
-        if basic.get(BOOLEAN) not in (None, b"\x00", b"\xff") or basic.get(INTEGER, b"") >= b"\x80":
+        has_negative_length = basic.get(INTEGER, b"") >= b"\x80"
+        if basic.get(BOOLEAN) not in (None, b"\x00", b"\xff") or has_negative_length:
             raise ValueError("invalid basic constraints")
         self.is_ca = basic.get(BOOLEAN) == b"\xff"
         self.path_length = int.from_bytes(basic[INTEGER]) if INTEGER in basic else None
@@ -86,7 +87,8 @@ class Link(Certificate):
         # These are parsed on access.
         _ = self.purposes, self.authority_key, self.subject_key
         for tag, value in attribute_values(self.subject) + attribute_values(self.issuer):
-            if tag not in _ENCODINGS or (tag in _ALPHABETS and value.lower().translate(None, _ALPHABETS[tag])):
+            has_foreign_characters = tag in _ALPHABETS and value.lower().translate(None, _ALPHABETS[tag])
+            if tag not in _ENCODINGS or has_foreign_characters:
                 raise ValueError("invalid attribute value in a name")
             value.decode(_ENCODINGS[tag])
 

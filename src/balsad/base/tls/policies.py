@@ -47,6 +47,8 @@ def are_satisfied(chain: Sequence[Policies]) -> bool:
     """Whether the policies of a chain, from its leaf to its root, are valid. Those of the root do not count."""
     if len(chain) == 1:
         return True
+    # From the root down. `expected` has the policies that the next certificate may assert. Each counter is the number
+    # of further certificates before its limit applies.
     expected = {_ANY}
     require_explicit = inhibit_mapping = inhibit_any = _UNLIMITED
     for ca in reversed(chain[1:-1]):
@@ -66,6 +68,7 @@ def are_satisfied(chain: Sequence[Policies]) -> bool:
 
 
 def _matching(expected: set[bytes], asserted: set[bytes], *, allows_any: bool) -> set[bytes]:
+    """The policies that stay valid after a certificate that asserts these. `allows_any`: its anyPolicy counts."""
     valid = (asserted if _ANY in expected else asserted & expected) - {_ANY}
     return valid | expected if allows_any and _ANY in asserted else valid
 

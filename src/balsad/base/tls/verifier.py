@@ -69,8 +69,10 @@ class Verifier:
         """Decide on a leaf and the certificates sent with it. `needs_signatures`: OpenSSL will not verify them."""
         now = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time()))
         verdict = self._accepted.get(shown)
-        if verdict and verdict.not_before <= now <= verdict.not_after and (verdict.is_complete or not needs_signatures):
-            return verdict
+        if verdict is not None:
+            is_in_period = verdict.not_before <= now <= verdict.not_after
+            if is_in_period and (verdict.is_complete or not needs_signatures):
+                return verdict
         try:
             verdict = self._decide([Link(der) for der in shown], now, needs_signatures)
         except ValueError as error:
@@ -132,7 +134,10 @@ class Verifier:
         for link in links:
             if link.has_netscape_type or ANY_PURPOSE in link.purposes or link.constraints is not None:
                 return False
-            if 0 < link.rsa_bits < RSA_BITS_SAFE or by_name.setdefault(_folded(link.subject), link).der != link.der:
+            if 0 < link.rsa_bits < RSA_BITS_SAFE:
+                return False
+            first_of_name = by_name.setdefault(_folded(link.subject), link)
+            if first_of_name.der != link.der:
                 return False
         return not any(_misses(link, by_name.get(_folded(link.issuer))) for link in links)
 
@@ -164,4 +169,5 @@ def _misses(child: Certificate, issuer: Certificate | None) -> bool:
     if issuer is None:
         return False
     key, serial = child.authority_key
-    return bool(key and issuer.subject_key and key != issuer.subject_key) or serial not in (None, issuer.serial)
+    has_other_key = bool(key and issuer.subject_key and key != issuer.subject_key)
+    return has_other_key or serial not in (None, issuer.serial)
