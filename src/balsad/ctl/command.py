@@ -62,7 +62,7 @@ class Command:
         self._flags_in_use_line = flags_in_use_line
         self._merged = False
         if not callable(commands):
-            _ = self.commands
+            _ = self.commands  # sets their `parent` now
 
     @cached_property
     def flags(self) -> FlagSet:
@@ -176,6 +176,7 @@ class Command:
                 if arg:
                     positionals.append(arg)
                 continue
+            # Only a flag that takes the next argument as its value gets here.
             if len(rest) <= 1:
                 # As in cobra, a last argument after such a flag is its value.
                 break
@@ -316,8 +317,7 @@ def _distance(left: str, right: str) -> int:
     for number, letter in enumerate(left, 1):
         diagonal, row[0] = row[0], number
         for place, other in enumerate(right, 1):
-            diagonal, row[place] = (
-                row[place],
-                min(row[place] + 1, row[place - 1] + 1, diagonal + (letter != other)),
-            )
+            above = row[place]
+            row[place] = min(above + 1, row[place - 1] + 1, diagonal + (letter != other))
+            diagonal = above
     return row[-1]

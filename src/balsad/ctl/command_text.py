@@ -72,7 +72,7 @@ def _command(head: str, below: list[str], package: str) -> Command:
         flags=lambda: read_flags(flags),
         extra=is_extra,
         deprecated=next((line[2:] for line in below if line.startswith("~")), ""),
-        flags_in_use_line="= " not in head[:4],
+        flags_in_use_line="= " not in head[:4],  # the mark may follow a "+ "
     )
 
 

@@ -71,18 +71,23 @@ def follow(root: Command, words: list[str], last: str, known: Known = _known) ->
             return [], _NOTHING
     if flag is not None:
         values = known(command, flag.name)
-        return [
-            (choice, "") for choice in values if choice.startswith(last)
-        ], _FILES if flag.kind == STRING else _NOTHING
+        return _matching(values, last), _FILES if flag.kind == STRING else _NOTHING
     if last.startswith("-"):
         command.add_help_flag()
         return _flags(command.merged_flags, last), _NOTHING
     if command.commands:
         return [(choice.name, choice.short) for choice in _commands(command) if choice.name.startswith(last)], _NOTHING
     if values := known(command, ""):
-        is_full = _has_argument(flags, given) and "..." not in command.use
-        return [] if is_full else [(choice, "") for choice in values if choice.startswith(last)], _NOTHING
+        takes_no_more = _has_argument(flags, given) and "..." not in command.use
+        if takes_no_more:
+            return [], _NOTHING
+        return _matching(values, last), _NOTHING
     return [], _FILES
+
+
+def _matching(values: Sequence[str], prefix: str) -> list[tuple[str, str]]:
+    """The values that begin with `prefix`, as candidates without a description."""
+    return [(value, "") for value in values if value.startswith(prefix)]
 
 
 def _has_argument(flags: FlagSet, words: list[str]) -> bool:

@@ -111,7 +111,7 @@ class Context:
             raise Failure(status, text % (error,)) from error
 
     def check_refusal(self, error: Exception) -> None:
-        """Raise all errors but refusals; log why no server was reached."""
+        """Raise `error` again unless it is a RequestError. After a timeout, log why no server was reached."""
         from balsad.client.errors import CallTimeoutError
         from balsad.errors import RequestError
 
@@ -165,7 +165,7 @@ class Context:
         return settings
 
     def connection_settings(self) -> ClientSettings:
-        """The same for a command that has read the environment, and has its printer."""
+        """Like `settings`, for a command that has already read the environment and set its printer."""
         settings = ClientSettings(self.endpoints())
         self.set_times(settings)
         self.set_user(settings)
@@ -256,9 +256,8 @@ class Context:
         cert, key, cacert = (self.flags.text(name) for name in ("cert", "key", "cacert"))
         skip = self.flags.on("insecure-skip-tls-verify")
         wanted = bool(cert or key or cacert) or not self.flags.on("insecure-transport")
-        if not wanted and not (
-            skip and all(endpoint.lower().startswith(("https:", "unixs:")) for endpoint in endpoints)
-        ):
+        are_all_secure = all(endpoint.lower().startswith(("https:", "unixs:")) for endpoint in endpoints)
+        if not wanted and not (skip and are_all_secure):
             return None
         return make_tls(cert, key, cacert, insecure_skip_verify=skip)
 
@@ -383,8 +382,10 @@ def make_tls(cert: str, key: str, cacert: str, *, insecure_skip_verify: bool) ->
 
 def split_user(context: Context, user: str, password: str, prompt: str) -> tuple[str, str]:
     """Name and password of `name[:password]`; asks for a password that is missing."""
-    if not user or password:
-        return user, password if user else ""
+    if not user:
+        return "", ""
+    if password:
+        return user, password
     name, colon, inline = user.partition(":")
     if colon:
         return name, inline

@@ -43,6 +43,14 @@ def _start(command: Command, console: Console, arguments: Sequence[str]) -> None
     if where is None:
         _fail(console, f"failed to validate listen address: {listen_address}")
     host, port = where
+    _refuse_loop(console, remotes, host, port, listen_address)
+    if not remotes:
+        _fail(console, "no endpoints found")
+    asyncio.run(_serve(console, remotes, host, port, flags.seconds("retry-delay")))
+
+
+def _refuse_loop(console: Console, remotes: list[Remote], host: str, port: str, listen_address: str) -> None:
+    """End the command if an endpoint is the gateway itself, or if a host cannot be resolved."""
     own = _addresses(host)
     if own is None:
         _fail(console, f"failed to resolve listen host: {host}")
@@ -50,16 +58,15 @@ def _start(command: Command, console: Console, arguments: Sequence[str]) -> None
         addresses = _addresses(remote.host)
         if addresses is None:
             _fail(console, f"failed to resolve endpoint host: {remote.host}")
-        for address in addresses if str(remote.port) == port else ():
+        if str(remote.port) != port:
+            continue
+        for address in addresses:
             if address in own:
                 _fail(
                     console,
                     f"SRV or endpoint ({remote.address}->{address}:{remote.port}) should not resolve to the gateway "
                     f"listen addr ({listen_address})",
                 )
-    if not remotes:
-        _fail(console, "no endpoints found")
-    asyncio.run(_serve(console, remotes, host, port, flags.seconds("retry-delay")))
 
 
 def _fail(console: Console, text: str, *, end: str = "\n") -> NoReturn:

@@ -159,13 +159,16 @@ def _client_tls(flags: FlagSet) -> tuple[SSLContext | None, SSLContext | None]:
             "certificates. This option should be enabled only for testing purposes."
         )
     context = _context(ca, cert, key, skips, is_nameless=True)
-    pages = _context(ca, cert, key, skips)
-    pages.set_alpn_protocols(["http/1.1"])
-    return context, pages
+    http_context = _context(ca, cert, key, skips)
+    http_context.set_alpn_protocols(["http/1.1"])
+    return context, http_context
 
 
 def _context(ca: str, cert: str, key: str, skips: bool = False, *, is_nameless: bool = False) -> SSLContext:
-    """Raises: StartError."""
+    """A client context. `skips`: servers are not verified. `is_nameless`: `cert` must have no common name.
+
+    Raises: StartError.
+    """
     from balsad.base.tls.files import file_error
     from balsad.client.tls import client_context
     from balsad.server.config.server_config import StartError

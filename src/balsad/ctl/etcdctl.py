@@ -1,4 +1,4 @@
-"""The etcdctl command line."""
+"""Entry point of etcdctl: selects the v2 or v3 commands by ETCDCTL_API, runs one, and turns errors into exit codes."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(console: Console, args: list[str]) -> int:
 
 def run_tree(console: Console, args: list[str], root: Command, usage: Usage) -> int:
     """Run the command of a tree that `args` name, or complete it for a shell; returns the exit status."""
-    if args[:1] and args[0].startswith("__complete"):
+    if args and args[0].startswith("__complete"):
         from balsad.ctl.completion import print_completions
 
         return print_completions(root, console, args)

@@ -119,34 +119,36 @@ def _split_csv(text: str) -> list[str]:
     pos = 0
     while True:
         if text[pos : pos + 1] == '"':
-            part = ""
-            pos += 1
-            while True:
-                end = text.find('"', pos)
-                if end < 0:
-                    column = len(text) + 1
-                    raise ValueError(f'parse error on line 1, column {column}: extraneous or missing " in quoted-field')
-                part += text[pos:end]
-                pos = end + 1
-                if text[pos : pos + 1] != '"':
-                    break
-                part += '"'
-                pos += 1
-            if text[pos : pos + 1] not in ("", ","):
-                raise ValueError(f'parse error on line 1, column {pos}: extraneous or missing " in quoted-field')
-            end = pos
+            part, end = _read_quoted_field(text, pos + 1)
         else:
             end = text.find(",", pos)
             end = len(text) if end < 0 else end
             part = text[pos:end]
             if '"' in part:
-                raise ValueError(
-                    f'parse error on line 1, column {pos + part.index(chr(34)) + 1}: bare " in non-quoted-field'
-                )
+                column = pos + part.index('"') + 1
+                raise ValueError(f'parse error on line 1, column {column}: bare " in non-quoted-field')
         parts.append(part)
         if end >= len(text):
             return parts
         pos = end + 1
+
+
+def _read_quoted_field(text: str, pos: int) -> tuple[str, int]:
+    """The field whose opening quote ends at `pos`, and the offset after its closing quote. Raises ValueError."""
+    field = ""
+    while True:
+        end = text.find('"', pos)
+        if end < 0:
+            raise ValueError(f'parse error on line 1, column {len(text) + 1}: extraneous or missing " in quoted-field')
+        field += text[pos:end]
+        pos = end + 1
+        if text[pos : pos + 1] != '"':
+            break
+        field += '"'  # a doubled quote stands for one
+        pos += 1
+    if text[pos : pos + 1] not in ("", ","):
+        raise ValueError(f'parse error on line 1, column {pos}: extraneous or missing " in quoted-field')
+    return field, pos
 
 
 class FlagSet:

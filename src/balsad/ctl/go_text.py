@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from balsad.base.go.quote import quote_go
 
+_HEX_ESCAPE_DIGITS = {"x": 2, "u": 4, "U": 8}
+
 
 def text_of(data: bytes) -> str:
     """Bytes as a string from which `bytes_of` restores them."""
@@ -50,15 +52,16 @@ def unquote(text: str) -> str:
         if kind in simple:
             out.append(simple[kind])
             continue
-        size = {"x": 2, "u": 4, "U": 8}.get(kind)
-        digits, base = (text[pos : pos + size], 16) if size else (text[pos - 1 : pos + 2], 8)
-        wanted = size or 3
-        if len(digits) != wanted or pos - (0 if size else 1) + wanted > end:
-            raise ValueError("invalid syntax")
-        if any(digit not in ("0123456789abcdefABCDEF" if base == 16 else "01234567") for digit in digits):
+        if kind in _HEX_ESCAPE_DIGITS:
+            size, base, alphabet = _HEX_ESCAPE_DIGITS[kind], 16, "0123456789abcdefABCDEF"
+        else:
+            pos -= 1  # An octal escape has no letter: `kind` is the first of its three digits.
+            size, base, alphabet = 3, 8, "01234567"
+        digits = text[pos : pos + size]
+        pos += size
+        if pos > end or any(digit not in alphabet for digit in digits):
             raise ValueError("invalid syntax")
         number = int(digits, base)
-        pos += wanted if size else 2
         if kind in ("u", "U"):
             if number > 0x10FFFF or 0xD800 <= number <= 0xDFFF:
                 raise ValueError("invalid syntax")

@@ -46,8 +46,11 @@ class Layout:
 
 
 def _parse_minor(version: str) -> int:
+    """The known minor release that is nearest to a server's version; the oldest for an invalid one."""
     major, _, rest = version.partition(".")
     minor = rest.partition(".")[0]
     if not (major.isdigit() and minor.isdigit()):
         return _OLDEST
-    return min(max(int(minor), _OLDEST), _NEWEST) if int(major) == 3 else _NEWEST if int(major) > 3 else _OLDEST
+    if int(major) == 3:
+        return min(max(int(minor), _OLDEST), _NEWEST)
+    return _NEWEST if int(major) > 3 else _OLDEST

@@ -42,7 +42,7 @@ def log_failure(console: Console, client: int, endpoint: str, attempt: int, text
 def unreachable(error: BaseException, endpoint: str) -> str:
     """The reason why an endpoint could not be reached."""
     why = f"transport: {error}"
-    if getattr(error, "library", None):
+    if getattr(error, "library", None):  # an ssl.SSLError
         why = reason(error)
     elif reason(error) != str(error):
         address = endpoint.partition("://")[2] or endpoint
@@ -53,7 +53,7 @@ def unreachable(error: BaseException, endpoint: str) -> str:
 
 def reason(error: BaseException) -> str:
     """An error's text: the operating system's, or for TLS that of Go, which names the cause."""
-    if getattr(error, "library", None):  # without TLS nothing of it is imported
+    if getattr(error, "library", None):  # an ssl.SSLError, recognized without importing `ssl`
         from balsad.server.transport.tls.handshake_errors import connection_error
 
         return connection_error(error)

@@ -71,7 +71,7 @@ class Load:
         self._padding = bytes(key_size)
         self._value = bytes(value_size)
         self._queue: deque[bytes] = deque()
-        self._idle: deque[Any] = deque()
+        self._idle: deque[Any] = deque()  # the futures of workers that wait for a key
         self._ended = False
 
     async def run(self, *, rate: float = 0.0, seconds: float = 0.0, count: int = 0, bar: Bar | None = None) -> None:
@@ -149,11 +149,12 @@ class Bar:
         if not last and now - self._shown_at < _BAR_TICK_S:
             return
         self._shown_at = now
+        end = "\n" if last else ""
         if self._is_new:
             line = self._new_line(value, now - self._began)
-            self._console.write_error(f"\r{line}{chr(10) * last}" if self._is_terminal else line)
+            self._console.write_error(f"\r{line}{end}" if self._is_terminal else line)
         else:
-            self._console.write(f"\r{self._old_line(value, now - self._began, last=last)}{chr(10) * last}".encode())
+            self._console.write(f"\r{self._old_line(value, now - self._began, last=last)}{end}".encode())
             self._console.flush()
 
     def _new_line(self, value: int, elapsed: float) -> str:
@@ -162,9 +163,9 @@ class Bar:
         right = f"] {value / self._total * 100:.2f}% {speed} p/s"
         width = (os.get_terminal_size(2).columns if self._is_terminal else _NEW_BAR_WIDTH) - len(left) - len(right)
         full = width * value // self._total
-        return (
-            left + ("-" * (full - 1) + ("-" if value == self._total else ">") if full else "").ljust(width, "_") + right
-        )
+        tip = "-" if value == self._total else ">"
+        arrow = "-" * (full - 1) + tip if full else ""
+        return left + arrow.ljust(width, "_") + right
 
     def _old_line(self, value: int, elapsed: float, *, last: bool) -> str:
         left = f" {value} / {self._total} "
@@ -178,7 +179,8 @@ class Bar:
         width = (_BAR_WIDTH if self._is_terminal else 0) - len(left) - len(right) - 2
         if width > 0:
             full = int(width * share)
-            left += "B" + ("o" * full + ("m" if full < width else "")).ljust(width)[:width] + "!"
+            filling = "o" * full + ("m" if full < width else "")
+            left += "B" + filling.ljust(width)[:width] + "!"
         return left + right
 
 

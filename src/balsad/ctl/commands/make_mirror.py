@@ -34,7 +34,7 @@ def run(context: Context, args: list[str]) -> None:
     mirror = Mirror(context, source, destination)
     context.loop.create_task(mirror.report())
     context.call(mirror.run())
-    raise Failure(EXIT_ERROR, "<nil>")
+    raise Failure(EXIT_ERROR, "<nil>")  # as etcdctl, when the watch ends without an error
 
 
 class Mirror:

@@ -15,6 +15,7 @@ from balsad.ctl.context import Context
 
 T = TypeVar("T")
 _CONNECTED_S = 6.0
+"""How long a change is retried without --command-timeout: see `_change`."""
 _PAUSE_S = 0.5
 
 

@@ -33,12 +33,12 @@ def cluster_endpoints(context: Context) -> list[str]:
     """The endpoints of a command: those of --endpoints, or with --cluster all members' client URLs."""
     if not context.flags.on("cluster"):
         return [endpoint.strip() for endpoint in context.flags.texts("endpoints")]
-    asked_later = context.last_client
+    previous_client = context.last_client
     client = context.make_client(context.connection_settings())
     context.call(client.connect())
     context.start_timeout()
     text = "failed to fetch endpoints from etcd cluster member list: %s"
     response = context.call(list_members(context, client), text=text)
     context.call(client.close())
-    context.last_client = asked_later
+    context.last_client = previous_client
     return [url for member in response.members for url in member.clientURLs]

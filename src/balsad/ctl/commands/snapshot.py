@@ -18,6 +18,7 @@ from balsad.ctl.logs import log
 from balsad.ctl.versions import VERSION
 from balsad.errors import RequestError, status_text
 
+# A db is a whole number of sectors, and the server appends its SHA-256.
 _HASH_SIZE = 32
 _SECTOR = 512
 
@@ -131,6 +132,7 @@ def _refusal(context: Context, error: RequestError) -> Failure:
 
 
 def _info(console: Console, line: int, message: str, **fields: str) -> None:
+    """Log as etcdctl does. `line` is the line of its Go source that it names as the caller."""
     log(console, "info", f"snapshot/v3_snapshot.go:{line}", message, fields)
 
 

@@ -21,7 +21,7 @@ def printer_of(context: Context) -> Printer:
     """The printer of --write-out, for tools that have no --hex."""
     from balsad.ctl.printers import make_printer  # they import the client, which a restore does not need
 
-    printer = make_printer(context.flags.text("write-out"), context.console, False, Layout(AUTO))
+    printer = make_printer(context.flags.text("write-out"), context.console, is_hex=False, layout=Layout(AUTO))
     if printer is None:
         raise Failure(EXIT_BAD_FEATURE, "unsupported output format")
     return printer

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 
 Rows = tuple[list[str], list[list[str]]]
+"""A table: its header, and its rows."""
 
 
 def go_bool(value: bool) -> str:

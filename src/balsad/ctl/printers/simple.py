@@ -97,7 +97,8 @@ class SimplePrinter(RowsPrinter):
         self.console.print(f"Member {response.member.ID:16x} added {role}to cluster {cluster_id:16x}")
 
     def rows(self, rows: Rows) -> None:
-        for row in rows[1]:
+        _header, body = rows
+        for row in body:
             self.console.print(", ".join(row))
 
     def alarms(self, response: m.AlarmResponse) -> None:

@@ -13,7 +13,7 @@ _TOO_LONG_PENALTY: Final = 100_000
 
 
 def boxed_table_text(header: list[str], rows: list[list[str]]) -> str:
-    """The same as etcdctl 3.7 draws it, in one line a row."""
+    """The table of etcdctl 3.7: it has box-drawing characters, and no cell is wrapped."""
     titles = [title.replace("_", " ").strip().upper() for title in header]
     widths = [max(text_width(line[column]) for line in (titles, *rows)) for column in range(len(header))]
 
@@ -60,6 +60,7 @@ def _lines(cells: list[list[str]], side: str, widths: list[int]) -> list[str]:
 
 
 def _padded(text: str, side: str, width: int) -> str:
+    """Pad the text to `width` terminal columns. `side` is an alignment of `format`: "^" centres, ">" aligns right."""
     return f"{text:{side}{width - text_width(text) + len(text)}}"
 
 
@@ -74,6 +75,8 @@ def _wrap(text: str) -> list[str]:
     words = text.split(" ")
     limit = max(_wrapped_width(text), *(len(word) for word in words))
     count = len(words)
+    # For a line that begins at word `i`: `breaks[i]` is the word that begins the next line, and `costs[i]` is the sum
+    # of the squared gaps at the ends of all lines from there on. The last line costs nothing.
     costs = [0] * (count + 1)
     breaks = [count] * count
     for begin in range(count - 1, -1, -1):

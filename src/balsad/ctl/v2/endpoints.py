@@ -236,7 +236,10 @@ def fetch(url: str, *, tls: Callable[[], ssl.SSLContext], timeout_s: float, serv
 
 
 def _left(url: str, deadline: float | None, header_deadline: float | None, *, over: bool = False) -> float | None:
-    """Seconds until the nearer deadline, None without one. Raises if it has passed, or `over` says so."""
+    """Seconds until the nearer deadline, or None without one. Raises DeadlineError or EndpointError if it has passed.
+
+    With `over`, a deadline that is only a moment away counts as passed.
+    """
     now = time.monotonic()
     slack = 0.05 if over else 0.0
     if deadline is not None and now >= deadline - slack:

@@ -76,7 +76,8 @@ def _grant_or_revoke(session: Session, action: str) -> None:
     endpoints, name = named(session, "role name")
     deadline = session.deadline()
     granted = go_json.string_array([path])
-    read, write = (granted if kind in chosen[0] else "null" for kind in ("read", "write"))
+    read = granted if chosen[0] in ("read", "readwrite") else "null"
+    write = granted if chosen[0] in ("write", "readwrite") else "null"
     change = f',"{action}":{{"kv":{{"read":{read},"write":{write}}}}}'
     before = ask_auth(session, endpoints, "GET", _path(name), deadline=deadline)
     after = ask_auth(session, endpoints, "PUT", _path(name), _role_json(name, change), deadline=deadline)

@@ -202,7 +202,8 @@ def _as_url(text: str) -> str:
     """An endpoint as Go's url.Parse and String make it. Raises EndpointError."""
     first = text.partition("/")[0]
     scheme = text.partition(":")[0]
-    if ":" in first and not (scheme.isascii() and scheme[:1].isalpha() and scheme.replace("+", "a").isalnum()):
+    is_valid_scheme = scheme.isascii() and scheme[:1].isalpha() and scheme.replace("+", "a").isalnum()
+    if ":" in first and not is_valid_scheme:
         raise EndpointError(f"parse {quote_go(text)}: first path segment in URL cannot contain colon")
     if "://" in text:
         parts = urlsplit(text)
