@@ -47,7 +47,9 @@ def run(console: Console, args: list[str]) -> int:
         if wants_help or wants_all or flags.on("help") or (not command.run and not flags.args):
             print_help(command, console, texts, lists_all=wants_all)
             return EXIT_OK
-        if not command.run or (command.commands and flags.args and command.use == command.name):
+        takes_arguments = command.use != command.name
+        has_unknown_subcommand = command.commands and flags.args and not takes_arguments
+        if not command.run or has_unknown_subcommand:
             raise _unknown(command, flags.args[0], args)
         if flags.on("schema"):
             from balsad.balsadm.cli.schemas import print_schema
@@ -98,7 +100,7 @@ def _import_function(name: str) -> Callable[[Context], None]:
 
 
 def _list_statefulsets(context: Context) -> None:
-    """If nothing has named a cluster, and no member was found on this machine."""
+    """Suggest StatefulSets that may run etcd, if nothing has named a cluster and this machine has no member."""
     connection, output = vars(context.session).get("connection"), context.output
     has_members = output.result.get("members") or output.result.get("situation", "not-found") != "not-found"
     if context.name not in ("recover", "doctor", "status") or output.code != FAILED or has_members:
@@ -110,6 +112,7 @@ def _list_statefulsets(context: Context) -> None:
 
 
 def _call(context: Context, function: Callable[[Context], None]) -> None:
+    """Run the command. If it lacks a login and has changed nothing yet, ask for one and run it again."""
     try:
         function(context)
     except (Problem, RequestError) as error:
@@ -153,7 +156,7 @@ def _unknown(command: Command, word: str, args: list[str]) -> Problem:
 
 def _parse(command: Command, args: list[str]) -> None:
     if "TEXT" in command.use and "--" not in args:
-        # Messages of etcd begin with flags, too.
+        # A message of etcd may begin with a flag. It is an argument if a space comes before any "=".
         texts = [arg for arg in args if arg.startswith("-") and " " in arg.partition("=")[0]]
         args = [arg for arg in args if arg not in texts] + ["--", *texts]
     try:

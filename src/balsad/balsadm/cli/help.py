@@ -59,8 +59,13 @@ _VALUE_NAMES: Final = {
 
 
 def print_help(command: Command, console: Console, texts: Texts, *, lists_all: bool = False) -> None:
-    describe = _command_help if command.parent is not None else _all_commands if lists_all else _overview
-    for line in describe(command, texts, terminal_width()):
+    if command.parent is not None:
+        lines = _command_help(command, texts, terminal_width())
+    elif lists_all:
+        lines = _all_commands(command, texts, terminal_width())
+    else:
+        lines = _overview(command, texts, terminal_width())
+    for line in lines:
         console.print(line)
 
 

@@ -11,6 +11,7 @@ shown = shown_key
 
 
 def name_of(context: Context) -> tuple[bytes, bool]:
+    """The first argument, and whether it is meant as a prefix."""
     name = bytes_of(context.args[0] if context.args else "")
     return name, context.flags.on("prefix") or is_prefix(name)
 

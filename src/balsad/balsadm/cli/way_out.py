@@ -1,4 +1,4 @@
-"""An operation that the state of the cluster prevents ends with the way out of that state, from the table."""
+"""If the state of the cluster prevents an operation, advise the way out that the table of situations has for it."""
 
 from __future__ import annotations
 

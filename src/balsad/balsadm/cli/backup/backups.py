@@ -437,7 +437,9 @@ def _plain(value: object) -> str:
         return ", ".join(f"{name} {_plain(item)}" for name, item in value.items()) or "-"
     if isinstance(value, list | tuple):
         return ", ".join(map(_plain, value)) or "-"
-    return "-" if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+    if value is None:
+        return "-"
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def by_hand(packed: Sequence[str]) -> str:
@@ -493,7 +495,10 @@ def _keys_at_hand(context: Context) -> list[object]:
 
 
 def _prunable(context: Context, catalog: Catalog) -> ClusterHistory:
-    """Backups under another name are not removed: another machine may use that name, with its own rules."""
+    """The timelines that this command may prune.
+
+    Those under another name are left out: another machine may use that name, with its own rules.
+    """
     history, name = select_history(context.backups, catalog), context.session.connection.name
     if not name and any(stored.names for stored in history.timelines):
         return replace(history, timelines=())

@@ -269,12 +269,13 @@ def _plan(
     if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
         step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
         yield "\n  ".join([step, *changes])
-    for own in publications if draft.key is None else ():
-        before, after = (
-            ", ".join(keys.get("recipients") or ()) for keys in (own.earlier or {}, own.generation.settings)
-        )
-        if before and after != before:
-            yield text("protect.step-other-key", url=redact(own.target.url), before=before, after=after or "-")
+    if draft.key is None:
+        for publication in publications:
+            before = ", ".join((publication.earlier or {}).get("recipients") or ())
+            after = ", ".join(publication.generation.settings.get("recipients") or ())
+            if before and after != before:
+                url = redact(publication.target.url)
+                yield text("protect.step-other-key", url=url, before=before, after=after or "-")
     outdated = {guard.host for own in publications for guard in own.outdated} - {socket.gethostname()}
     if outdated:
         yield text("protect.step-outdate", hosts=", ".join(sorted(outdated)))
@@ -286,11 +287,14 @@ def _plan(
 
 
 def _lines(changes: Mapping[str, Any], removed: str, prefix: str = "") -> Iterator[str]:
+    """One line `a.b = value` for each changed setting. A setting that is deleted shows the text `removed`."""
     for name, value in changes.items():
         if isinstance(value, Mapping):
             yield from _lines(value, removed, f"{prefix}{name}.")
+        elif value is None:
+            yield f"{prefix}{name} = {removed}"
         else:
-            shown = removed if value is None else ", ".join(value) if isinstance(value, list) else value
+            shown = ", ".join(value) if isinstance(value, list) else value
             yield f"{prefix}{name} = {shown}"
 
 

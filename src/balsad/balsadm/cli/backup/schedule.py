@@ -113,7 +113,10 @@ def _install(context: Context, given: Job) -> None:
         if len(load_history(settings, settings.archive()).backups) == 1:  # No backup may expire because of a default.
             note_backup(job.cluster.path, job.cluster.name, {"keep": KEEP})
             output.say("backup.keep-noted", path=job.cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
-    replaced = earlier.target_url if earlier else "" if job.target else policy.get("target", "")
+    if earlier:
+        replaced = earlier.target_url
+    else:
+        replaced = "" if job.target else policy.get("target", "")
     if replaced and not is_same_target(replaced, job.target_url):
         output.find(
             "schedule-replaced", remedy=balsadm("protect", "--target", "URL", "--copy", "URL"), url=redact(replaced)

@@ -103,7 +103,8 @@ def _test_restore(context: Context, name: str) -> None:
     if v2_count:
         output.say("snapshots.v2-keys", count=v2_count)
     has_only_v2_keys = v2_count and not verdict.keys  # Their files have checksums of their own.
-    if size % _PAGE_BYTES_MIN == 0 and not has_only_v2_keys:
+    lacks_checksum = size % _PAGE_BYTES_MIN == 0  # A checksum would follow the last whole page.
+    if lacks_checksum and not has_only_v2_keys:
         output.find("snapshot-without-checksum", about=name)
     if not (verdict.keys or v2_count):
         output.find("snapshot-without-keys", about=name)

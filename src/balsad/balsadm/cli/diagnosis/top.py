@@ -96,8 +96,9 @@ def _show_past(context: Context, window_s: float, limit: int) -> None:
         span = store.span()
         if span is None:
             raise missing
-        if time.time() - span[1] < 2 * INTERVAL_S:
-            at = min(at, span[1])  # the guard is still taking the next sample
+        _, newest = span
+        if time.time() - newest < 2 * INTERVAL_S:
+            at = min(at, newest)  # the guard is still taking the next sample
         samples = store.between(at - max(window_s, 1.0), at)
         episodes = store.episodes(at - _NEARBY_S, at + _NEARBY_S)
     if not samples:

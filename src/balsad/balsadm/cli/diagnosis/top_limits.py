@@ -17,6 +17,7 @@ _RECENT_START_S: Final = 3600
 def describe_limits(texts: Texts, sample: ClusterSample) -> Iterator[str]:
     """For each resource, the member that is nearest to its limit; the latest start; the hosts that were not read."""
     read = [(member, member.usage) for member in sample.measured if member.usage is not None]
+    # Each row of `cpus` and of `memories` begins with the amount that is used and with its limit.
     cpus = [(member.rate(member.cpu_s), cpu_limit(member, usage)[0], member.name) for member, usage in read]
     if cpus := [row for row in cpus if row[1]]:
         cores, limit, name = max(cpus, key=lambda row: row[0] / row[1])
@@ -26,7 +27,8 @@ def describe_limits(texts: Texts, sample: ClusterSample) -> Iterator[str]:
         sizes = {"used": humanize_bytes(used), "limit": humanize_bytes(total), "memory": humanize_bytes(member.memory)}
         yield texts(f"top.limit.{kind}", about=member.name, percent=round(100 * used / total), **sizes)
     if volumes := [(volume.share, member.name) for member, usage in read for volume in usage.volumes]:
-        yield texts("top.limit.volume", about=max(volumes)[1], percent=round(100 * max(volumes)[0]))
+        share, name = max(volumes)
+        yield texts("top.limit.volume", about=name, percent=round(100 * share))
     if youngest := max(sample.members, key=lambda member: member.started_at, default=None):
         age_s = sample.end - youngest.started_at
         if age_s < _RECENT_START_S:

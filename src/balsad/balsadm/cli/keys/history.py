@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from contextlib import suppress
+from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, NotPermitted, Problem
@@ -20,6 +21,9 @@ from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.k8s.stored import find_stored
+
+_PREVIEW_BYTES: Final = 200
+_PREVIEW_CHARS: Final = 60
 
 
 def history(context: Context) -> None:
@@ -100,9 +104,7 @@ def _preview(value: bytes) -> str:
     """The beginning of a value, on one line; of an object of Kubernetes its kind."""
     if value.startswith((b"k8s", b"\0k8s")) and (stored := find_stored(value)) is not None:
         return f"{stored.kind or stored.how.value}, {len(value)} B"
-    try:
-        text = value[:200].decode()
-    except UnicodeDecodeError:
-        text = value[:200].decode(errors="backslashreplace")
+    text = value[:_PREVIEW_BYTES].decode(errors="backslashreplace")
     text = "".join(char if char.isprintable() else "·" for char in text)
-    return text if len(text) <= 60 and len(value) <= 200 else text[:57] + "..."
+    is_complete = len(text) <= _PREVIEW_CHARS and len(value) <= _PREVIEW_BYTES
+    return text if is_complete else text[: _PREVIEW_CHARS - len("...")] + "..."

@@ -42,7 +42,8 @@ def rollback(context: Context) -> None:
         until = files.enter_context(open_point(context.sources, until_point, name)) if until_point else None
         old = files.enter_context(open_point(context.sources, when, name))
         undone = Undone.DELETIONS if context.flags.on("deleted-only") else Undone.ALL
-        source, end = session.call(verified(old)), None if until is None else session.call(verified(until))
+        source = session.call(verified(old))
+        end = None if until is None else session.call(verified(until))
         selection = Rollback(session.client, source, name, is_prefix=is_prefix, undone=undone, until=end)
         if not is_prefix:
             check_is_key(context, name, old, session.call(LiveState.at(session.client, name)))

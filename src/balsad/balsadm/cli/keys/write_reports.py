@@ -99,12 +99,14 @@ def _examples(layout: ObjectLayout, keys: Sequence[bytes]) -> str:
 
 
 def _cut(lines: Sequence[Item]) -> list[Item]:
+    """Indent the lines. The brief output shows only the first ones, and counts the rest."""
     first, rest = lines[:_LINES_MAX], lines[_LINES_MAX:]
     more = [Brief(Indented(Note("keys.more", {"count": len(rest)})))] if rest else []
     return [*map(Indented, first), *more, *(Detail(Indented(line)) for line in rest)]
 
 
 def _steps(condition: Note, commands: Iterable[NextCommand]) -> list[NextStep]:
+    """One step for each command. Only the first one states the condition."""
     return [NextStep(None if number else condition, line) for number, line in enumerate(filter(None, commands))]
 
 
@@ -119,6 +121,7 @@ def _writes(layout: ObjectLayout, missing: Sequence[bytes], changed: Sequence[by
 
 
 def _lacking(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> list[Item]:
+    """One line for each object. `stranded` maps its key to the key of the object that it lacks."""
     keys = sorted(stranded, key=lambda key: (layout.is_maintained(key), key))
     return [Note("objects.lacks", {"name": label(layout, key), "other": label(layout, stranded[key])}) for key in keys]
 
@@ -140,6 +143,7 @@ def objects_report(plan: ObjectPlan, source: SourceArguments) -> Report:
 
 
 def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: SourceArguments) -> list[NextCommand]:
+    """The first few commands that restore these objects from the source."""
     if not source.point or not layout.roots:
         return []
     commands = describe_objects(layout.roots[0], set(keys), ()).commands(source.point).get("objects.missing", [])
@@ -147,7 +151,7 @@ def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: SourceAr
 
 
 def outcome_report(layout: ObjectLayout, outcome: Outcome, done: Note) -> Report:
-    """The lists of failures are never cut, because a second run would not print them again."""
+    """What the writes have done. The lists of failures are never cut, because a second run would not print them."""
     result: list[Item] = [done, *_counted("objects.replaced", layout, outcome.replaced)]
     next_steps = []
     if outcome.changed:

@@ -30,6 +30,7 @@ from balsad.balsadm.texts import Note
 
 
 def source_at(context: Context, point: str, *restore_args: str) -> SourceArguments:
+    """How to select `point` in another command, with the backup flags that this command was given."""
     return SourceArguments(point, restore_args, context.given("timeline", "target", "target-option", "identity"))
 
 
@@ -120,7 +121,8 @@ def _stopping_on_signals(keys: OldKeys) -> Iterator[None]:
     numbers = [number for number in wanted if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler)]
     with ExitStack() as handlers:
         for number in numbers:
-            handlers.callback(signal.signal, number, signal.signal(number, stop))
+            previous_handler = signal.signal(number, stop)
+            handlers.callback(signal.signal, number, previous_handler)
         yield
 
 

@@ -54,7 +54,7 @@ def ls(context: Context) -> None:
 
 
 def explain_empty_result(context: Context, state: State, namespace: str) -> None:
-    """Why there are none, where a name on the command line can be the reason."""
+    """Say that no object was found, and whether a wrong --etcd-prefix or namespace is the reason."""
     root = root_of(context)
     with suppress(NotPermitted, ObjectsNotPermitted):
         spaces = context.session.call(state.keys(below(root, "namespaces")))
@@ -135,7 +135,7 @@ def needs_kind(context: Context, kind: str, *, with_contents: bool = False) -> I
 
 
 def common_directory(keys: Sequence[bytes]) -> bytes:
-    """The prefix below which all of them are."""
+    """The longest prefix of all these keys that ends with a slash."""
     start = common_start(keys)
     return start[: start.rfind(b"/") + 1]
 
@@ -166,6 +166,7 @@ def of_kind(context: Context, state: State, kind: str, namespace: str = "") -> l
     if listed:
         return listed
     custom: dict[str, list[str]] = {}
+    # The permission to read the definitions is required only if nothing else shows where the kind is stored.
     with suppress(NotPermitted, ObjectsNotPermitted) if directory else needs(below(root, DEFINITIONS), to_find=kind):
         custom = context.session.call(custom_kinds(state, root))
     for plural, _, group in (resource.partition(".") for resource in custom.get(kind.lower(), ())):
@@ -176,9 +177,9 @@ def of_kind(context: Context, state: State, kind: str, namespace: str = "") -> l
         listed = context.session.call(objects(state, root=root, kind=kind))  # their definition may be gone
     if not listed:
         near = nearest(kind, custom)
-        raise Problem(
-            "k8s-kind-near" if near else "k8s-kind", code=USAGE, kind=kind, **({"near": near} if near else {})
-        )
+        if near:
+            raise Problem("k8s-kind-near", code=USAGE, kind=kind, near=near)
+        raise Problem("k8s-kind", code=USAGE, kind=kind)
     return listed
 
 
@@ -221,7 +222,7 @@ def find(context: Context, state: State, kind: str, name: str) -> tuple[Object, 
     if not matches:
         if everywhere:
             spaces = sorted({obj.namespace for obj in everywhere})
-            others = ", ".join(spaces[:_SHOWN]) + ", ..." * (len(spaces) > _SHOWN)
+            others = ", ".join(spaces[:_SHOWN]) + (", ..." if len(spaces) > _SHOWN else "")
             raise Problem("k8s-namespace", code=USAGE, kind=kind, name=name, namespace=namespace, others=others)
         raise Problem("k8s-no-object", code=FAILED, kind=kind, quoted=quote(kind), name=name, revision=state.revision)
     if len(matches) > 1:

@@ -95,7 +95,7 @@ def _delete_named(context: Context) -> None:
 
 
 def _delete_kind(context: Context, kind: str) -> None:
-    """Holds one page of objects at a time."""
+    """Delete all objects of a kind. Only one page of them is in memory at a time."""
     session, output, namespace = context.session, context.output, context.flags.text("namespace")
     refuse_empty(context, "namespace")
     if not kind.strip():
@@ -128,7 +128,10 @@ def _delete_kind(context: Context, kind: str) -> None:
 
 
 def _directory_of_kind(context: Context, kind: str, revision: int) -> str:
-    """Empty for a custom kind without objects. As in kubectl, a built-in kind hides a custom one of the same name."""
+    """The directory that holds the objects of a kind; empty for a custom kind without objects.
+
+    As in kubectl, a built-in kind hides a custom one of the same name.
+    """
     if is_own(kind):
         return likely_directory(kind)
     root = root_of(context)
@@ -172,7 +175,10 @@ def _confirm(context: Context, count: int, deleted_count: int) -> None:
 
 
 def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revision: int, about: bytes) -> None:
-    """Each page is synced to the copy before any of its objects changes."""
+    """Save the objects for `k8s undo`, and delete them or remove their finalizers.
+
+    Each page is synced to the copy before any of its objects changes.
+    """
     output, finalizers_only = context.output, context.flags.on("finalizers-only")
     change = free_request if finalizers_only else lambda kv: delete_request(kv.key)
     facts = {
@@ -212,6 +218,7 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
 
 
 def choose(context: Context, state: State) -> Chosen:
+    """The object that the command line names, with its contents. Raises Problem."""
     kind, name = named(context)
     parent_kind = find_parent_kind(kind)
     inside = _inside(context, state, parent_kind, name)

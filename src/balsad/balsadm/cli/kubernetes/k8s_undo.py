@@ -85,7 +85,7 @@ def _before_deletion(context: Context) -> str:
         versions = context.session.call(now.history(key, VERSIONS_SEARCHED))
         versions = with_stored_versions(context.sources, key, versions, now.revision, VERSIONS_SEARCHED)
     for is_deleted, group in groupby(versions, lambda version: not version.kv or is_being_deleted(version.kv.value)):
-        *_, first = group
+        *_, first = group  # The newest version comes first, so this is the oldest of the group.
         if is_deleted and (first.kv is None or first.kv.version > 1):
             revision = first.revision - 1
             context.output.say_detail("k8s.undo-point", name=name, revision=revision)

@@ -52,8 +52,12 @@ def list_all(context: Context) -> None:
     context.output.result["certificates"] = entries
     rows = [
         (
-            *(entry["host"], entry["path"], ",".join(entry["roles"]), entry["expires"][:10]),
-            *(",".join(entry["names"]) or entry["subject"], ",".join(entry["problems"]) or "-"),
+            entry["host"],
+            entry["path"],
+            ",".join(entry["roles"]),
+            entry["expires"][: len("YYYY-MM-DD")],
+            ",".join(entry["names"]) or entry["subject"],
+            ",".join(entry["problems"]) or "-",
         )
         for entry in entries
     ]
@@ -62,10 +66,8 @@ def list_all(context: Context) -> None:
         context.output.say("problem.no-certificates")
     context.output.report(*(finding for findings in defects for finding in findings))
     for name, cas in outdated_cas(inventory).items():
-        date, remedy = (
-            f"{min(map(pem.expiry, cas)):%Y-%m-%d}",
-            CertificateChange.of("certs renew", "--ca", "--within", "30d"),
-        )
+        date = f"{min(map(pem.expiry, cas)):%Y-%m-%d}"
+        remedy = CertificateChange.of("certs renew", "--ca", "--within", "30d")
         context.output.find("ca-outdated", severity="error", about=name, remedy=remedy, date=date)
     report_failures(context, inventory)
 
@@ -127,7 +129,7 @@ def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
 
 
 def _write_requests(context: Context, inventory: Inventory, directory: str, options: planning.RenewOptions) -> None:
-    """Changes nothing in the cluster, so it needs no confirmation."""
+    """Write the signing requests of --csr. That changes nothing in the cluster, so it needs no confirmation."""
     paths = planning.request_paths(inventory, directory, options)
     if context.flags.on("dry-run"):
         context.confirm([context.text("certs.request", path=path, file=file) for path, file in paths.items()])

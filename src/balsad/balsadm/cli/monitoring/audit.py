@@ -33,12 +33,13 @@ def run(context: Context) -> None:
         refused=flags.on("refused"),
     )
     try:
+        # One entry beyond the limit shows whether there are more.
         matches = audit.search(paths, wanted, limit=limit and limit + 1, newest_first=not oldest_first)
     except OSError as error:
         path = error.filename or paths[0]
         raise Problem("audit-unreadable", code=FAILED, path=path, reason=reason(error)) from error
-    if own := [entry for entry in guards if wanted.fits(entry)]:
-        matches = sorted([*matches, *own], key=lambda entry: str(entry["time"]), reverse=not oldest_first)
+    if guard_matches := [entry for entry in guards if wanted.fits(entry)]:
+        matches = sorted([*matches, *guard_matches], key=lambda entry: str(entry["time"]), reverse=not oldest_first)
     more = bool(limit) and len(matches) > limit
     entries = matches[:limit] if more else matches
     context.output.result.update(files=list(paths), more=more, entries=entries)

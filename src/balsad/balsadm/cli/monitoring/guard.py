@@ -153,7 +153,8 @@ def _print_decisions(context: Context, decisions: Iterable[Decision]) -> None:
         if decision.need is None:
             need, phase = "", "rests"
         else:
-            need, phase = messages.reason_text(texts, decision.need), "acts" if decision.is_due else "waits"
+            need = messages.reason_text(texts, decision.need)
+            phase = "acts" if decision.is_due else "waits"
         wait = "" if decision.wait is None else messages.reason_text(texts, decision.wait)
         fields = {"name": decision.action, "action": messages.action_text(texts, decision), "need": need}
         output.say(f"guard.{phase}", **fields, wait=wait or texts("guard.why.nothing"))

@@ -71,7 +71,8 @@ def _tls(context: Context) -> ServerTls | None:
 
 async def _serve(context: Context, host: str, port: int) -> None:
     tls = _tls(context)
-    address = f"{f'[{host}]' if ':' in host else host}:{port}"
+    url_host = f"[{host}]" if ":" in host else host
+    address = f"{url_host}:{port}"
     is_open = not is_loopback(host)
     if is_open and tls is None:
         raise Problem("ui-open", code=REFUSED, address=address)
@@ -90,9 +91,8 @@ async def _serve(context: Context, host: str, port: int) -> None:
         server.http = site.handle
         if not is_connected:
             context.output.note("ui.silent-start")
-        _announce(
-            context, site, f"{'https' if tls else 'http'}://{address.rpartition(':')[0]}:{port}/", is_open=is_open
-        )
+        scheme = "https" if tls else "http"
+        _announce(context, site, f"{scheme}://{url_host}:{port}/", is_open=is_open)
         try:
             while not is_connected:
                 await asyncio.sleep(RETRY_S)
@@ -113,6 +113,7 @@ async def _serve(context: Context, host: str, port: int) -> None:
 async def _connect(context: Context, client: Client, open_address: str) -> bool:
     """Whether the cluster responds. The operator's pages need not wait for it.
 
+    `open_address` is the UI's address if other machines can reach it, and otherwise empty.
     Raises Problem, also if the cluster is not the recorded one, or has no users while others could reach the UI.
     """
     try:

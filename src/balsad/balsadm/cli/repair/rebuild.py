@@ -111,7 +111,8 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
     shared_ids = {member.id for member in current.members if member.id} & {member.id for member in saved.members}
     if not (shared_ids or current.places & saved.places):
         return saved
-    zombie_ids = {member.id for member in members_and_zombies(path)[1]}
+    _, zombies = members_and_zombies(path)
+    zombie_ids = {member.id for member in zombies}
     started = (member for member in current.members if member.name and member.id not in zombie_ids)
     return replace(current, members=tuple(started))
 
@@ -124,7 +125,10 @@ def _current_members(session: ClusterSession, cluster: ClusterClient | None) -> 
 
 
 def named_cluster(context: Context) -> ClusterClient | None:
-    """For a command that only writes files, and so also works for a cluster that this machine cannot reach."""
+    """A client for the cluster that the command names; None if it names none, or if connecting fails.
+
+    It is for commands that only write files, which also work for a cluster that this machine cannot reach.
+    """
     session = context.session
     if session.connection.cluster is not None or session.connection.is_named:
         with suppress(Problem):
@@ -137,7 +141,7 @@ def known_revision(context: Context, cluster: ClusterClient | None, source: Open
 
 
 def _can_start_with_v2(cluster: ClusterClient | None, hosts: list[MemberHost]) -> bool:
-    """Ask the members that respond, and only the hosts that could be inspected."""
+    """Whether the members can start with v2 keys, judged by those that respond and the hosts that were inspected."""
     versions = []
     with suppress(Problem):
         members = [] if cluster is None else cluster.probe_if_up()
@@ -146,6 +150,7 @@ def _can_start_with_v2(cluster: ClusterClient | None, hosts: list[MemberHost]) -
 
 
 def print_hosts(context: Context, source: OpenedSource) -> None:
+    """--print: write a script and an archive for each member, with which the operator restores its host by hand."""
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
     named = members_flag(context)
@@ -182,8 +187,12 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     )
     unknown_dir = context.text("restore.data-there")
     files = [
-        (host.name, ", ".join(host.peer_urls), host.data_dir or unknown_dir)
-        + (f"{script_name(host.name)}, {archive_name(host.name)}",)
+        (
+            host.name,
+            ", ".join(host.peer_urls),
+            host.data_dir or unknown_dir,
+            f"{script_name(host.name)}, {archive_name(host.name)}",
+        )
         for host in hosts
     ]
     context.output.show(written_scripts(directory, files, restored.revision, has_v2_keys=bool(v2.saved)))

@@ -69,7 +69,10 @@ def abandon(context: Context) -> None:
 
 
 def clean(context: Context) -> None:
-    """An interrupted operation keeps its own files. It may be waiting for the space that earlier ones take."""
+    """Remove the old files that operations have left behind.
+
+    An interrupted operation keeps its own files. It may be waiting for the space that earlier ones take.
+    """
     journal = make_runner(context).interrupted
     if journal is None:
         _clean(context, None)
@@ -130,7 +133,7 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
 
 
 def _serves_its_data(context: Context) -> bool:
-    """Otherwise the old data may be all that is left."""
+    """Whether the cluster has a quorum and has not gone back. Otherwise the old data may be all that is left."""
     try:
         members = context.session.probe()
     except Problem:
@@ -139,7 +142,7 @@ def _serves_its_data(context: Context) -> bool:
 
 
 def _leftovers(context: Context, member: KnownMember | MemberHost, owner: Owner) -> list[Leftover]:
-    """A host that cannot be asked keeps what it has, and is named; so does one that another user repairs."""
+    """The leftovers on a member's host. A host that cannot be asked, or that another user repairs, only gets a note."""
     # Nothing is stopped, so no supervisor is needed.
     settings = {"stop": "true", "start": "true", **context.session.connection.host_settings(member.name)}
     try:

@@ -67,6 +67,7 @@ class RecoverReport:
         return Report(situation=[*lines, *copies, *_outdated_id(facts, situation)])
 
     def _with_new_deaths(self, faults: Item, facts: Facts) -> list[Item]:
+        """The faults, with those lines about exited members that have not been shown yet."""
         new = [item for item in with_exit_lines([faults], facts, self._faults.values()) if item not in self._causes]
         self._causes += [item for item in new if item is not faults]
         return new
@@ -188,11 +189,8 @@ def _identity(finding: Finding) -> Hashable:
 
 def _should_show(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
     """Whether to show a member's diagnosis with this situation."""
-    has_known_cause = situation.id is SituationId.UNFORMED and situation.facts["variant"] not in (
-        "error",
-        "rejected",
-        "apart",
-    )
+    is_unformed = situation.id is SituationId.UNFORMED
+    has_known_cause = is_unformed and situation.facts["variant"] not in ("error", "rejected", "apart")
     if situation.id is SituationId.CLONE or has_known_cause:  # its log shows only symptoms, and their advice leads away
         return False
     if situation.id is SituationId.BLOCKED and not has_failed:  # its host has shown more than a line's explanation

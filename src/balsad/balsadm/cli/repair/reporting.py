@@ -17,7 +17,10 @@ from balsad.balsadm.texts import Note
 
 
 def say_backups(context: Context, began: float) -> None:
-    """Another host's guard counts only if it has reported since the repair began: that host may be the lost one."""
+    """Say whether backups still work after a repair that started at the time `began`.
+
+    Another host's guard counts only if it has reported since then: that host may be the lost one.
+    """
     output, cluster = context.output, context.session.connection.cluster
     if output.format == "json":
         return
@@ -42,7 +45,8 @@ def say_backups(context: Context, began: float) -> None:
     is_here = guard is not None and guard.host == socket.gethostname() and guard.is_running(time.time())
     # A guard records no ID if its cluster file has none. The newest timeline then shows which cluster it backs up.
     stored_id = next((own.timeline.cluster_id for own in reversed(catalog.timelines) if cluster.name in own.names), "")
-    if guard and (is_here or guard.time > began) and not guard.error and (guard.cluster_id or stored_id) == cluster_id:
+    is_alive = guard is not None and (is_here or guard.time > began)
+    if guard and is_alive and not guard.error and (guard.cluster_id or stored_id) == cluster_id:
         output.say("recover.backups-work-here" if is_here else "recover.backups-work", host=guard.host)
     elif jobs and not any(job_findings(cluster)):
         advise_status("recover.backups-installed", unit=jobs[0].unit)

@@ -64,6 +64,7 @@ def run(context: Context) -> None:
 
 
 def _restore(context: Context) -> None:
+    # `chosen` has the flag that names the destination. Without one, the whole cluster is restored.
     chosen = [flag for flag in _DESTINATIONS if context.flags.flags[flag].changed]
     if context.flags.on("merge"):
         context.reject_flags("to-dir", "to-file", "print", "delete-new", "without-lease", because="--merge")
@@ -104,7 +105,8 @@ def _restore(context: Context) -> None:
     with opened_copy(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
         if chosen == ["to-file"]:
             _report_v2_keys(context, opened)
-        {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, opened)
+        writers = {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}
+        writers[chosen[0]](context, opened)
 
 
 def _report_v2_keys(context: Context, source: OpenedSource) -> None:
@@ -119,9 +121,8 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
     """Create a data dir for one member, which can be inspected or started."""
     data_dir = os.path.abspath(context.flags.text("to-dir"))
     name = context.flags.text("name") or "default"
-    members = {member.name: member.peer_urls for member in members_flag(context).members} or {
-        name: ("http://localhost:2380",)
-    }
+    given_members = {member.name: member.peer_urls for member in members_flag(context).members}
+    members = given_members or {name: ("http://localhost:2380",)}
     if name not in members:
         raise Problem("name-not-in-members", code=USAGE, name=name, known=", ".join(members))
     if os.path.isdir(data_dir) and os.listdir(data_dir):
@@ -147,6 +148,7 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
 
 
 def _new_file(context: Context) -> str:
+    """The absolute path of --to-file. Raises Problem unless it names a new file in an existing directory."""
     typed = context.flags.text("to-file")
     if typed == "-" or os.path.basename(typed) in ("", os.curdir, os.pardir):
         raise Problem("to-file-name", code=USAGE)

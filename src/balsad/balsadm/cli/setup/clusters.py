@@ -77,7 +77,7 @@ def add(context: Context) -> None:
 
 
 def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], *, is_up: bool) -> None:
-    """Credentials that can only inspect the cluster are useful too, so these are warnings."""
+    """Warn if the credentials cannot take backups. That is no error: they can still inspect the cluster."""
     connection = context.session.connection
     if connection.user and "password" not in settings.get("kubernetes", ()):
         context.output.find("password-not-saved", about=connection.user_name)
@@ -123,7 +123,10 @@ def _find_on_hosts(context: Context) -> Membership:
 
 
 def _refuse_two_clusters(context: Context) -> None:
-    """Also names the endpoints that do not respond, because the saved ones are those that the members advertise."""
+    """Raises Problem if the endpoints lead to different clusters.
+
+    It also names the endpoints that do not respond, because the saved ones are those that the members advertise.
+    """
     from balsad.balsadm.cluster.cluster_client import connect
 
     endpoints = context.session.client.endpoints
@@ -138,7 +141,7 @@ def _refuse_two_clusters(context: Context) -> None:
 
 
 def credentials_of(connection: Connection, *, referenced: Collection[str]) -> dict[str, Any]:
-    """`referenced`: the settings that come from Secrets."""
+    """The connection's credentials, as settings for the cluster file. Those in `referenced` come from Secrets."""
     settings: dict[str, Any] = {}
     for field in ("cacert", "cert", "key"):
         if field not in referenced and not connection.borrowed_from and (value := getattr(connection, field)):
@@ -173,20 +176,20 @@ def _all_endpoints(context: Context, connection: Connection, listed: MemberListR
     urls = [url for member in listed.members for url in member.clientURLs]
     if any(is_loopback(host) and routes.is_local_container(host) for host in map(hostname_of, urls)):
         return list(connection.endpoints)  # that address is valid only inside the container
-    own = listed.header.member_id
-    own_urls = next((list(member.clientURLs) for member in listed.members if own == member.ID), [])
+    responder_id = listed.header.member_id
+    responder_urls = next((list(member.clientURLs) for member in listed.members if responder_id == member.ID), [])
 
     async def is_same_member(client: Client) -> bool:
         try:
-            return (await client.maintenance.status(timeout=2.0)).header.member_id == own
+            return (await client.maintenance.status(timeout=2.0)).header.member_id == responder_id
         except RequestError:
             return False
         finally:
             await client.close()
 
-    if own_urls:
+    if responder_urls:
         client = make_client(
-            replace(connection, endpoints=tuple(own_urls)), context.session.loop, context.output.console
+            replace(connection, endpoints=tuple(responder_urls)), context.session.loop, context.output.console
         )
         client.channel.token = context.session.client.channel.token
         if context.session.call(is_same_member(client)):
@@ -243,7 +246,10 @@ def use(context: Context) -> None:
 
 
 def remove(context: Context) -> None:
-    """Its settings may hold the only copy of a target's credentials, so they are saved in the state directory."""
+    """Remove a cluster from the cluster file.
+
+    Its settings may hold the only copy of a target's credentials, so they are saved in the state directory.
+    """
     from balsad.balsadm.backup.schedule.installed import installed_jobs
     from balsad.balsadm.base.journal import unfinished
 

@@ -61,6 +61,7 @@ def complete(root: Command, console: Console, args: list[str], texts: Texts) -> 
 
 
 def _explain(command: Command, texts: Texts) -> None:
+    """Give this command, its flags and its subcommands the descriptions that the shell shows."""
     path = path_of(command)
     command.short = texts.first(f"help.{path}")
     for flag in (*command.flags.flags.values(), *command.persistent_flags.flags.values()):
