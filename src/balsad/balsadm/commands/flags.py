@@ -48,12 +48,13 @@ def _is_path(text: str) -> bool:
     """A file that happens to be called `2h` or `42` does not turn that time or revision into a path."""
     if text.startswith(("/", "./", "../")):
         return True
-    return (os.path.exists(text) and ("/" in text or "." in text)) or (
-        text[:1].isalpha() and os.path.isdir(f"{text}/member")
-    )
+    if os.path.exists(text) and ("/" in text or "." in text):
+        return True
+    return text[:1].isalpha() and os.path.isdir(f"{text}/member")  # a data directory
 
 
 def point(name: str) -> Flag:
+    """A flag that names a point in history: a revision, a time, a backup or a file."""
     return _PointFlag(STRING, name, "", "")
 
 
