@@ -94,7 +94,7 @@ class _LiveSettings:
         return generation
 
     def read_connection(self) -> Connection:
-        """Not cached, because the password file and the members may have changed. Raises Problem."""
+        """Read the connection anew, because the password file and the members may have changed. Raises Problem."""
         connection = self._read().connection
         with closing(SilentContext(self._context)) as silent:
             silent.session.connection = connection
@@ -108,6 +108,7 @@ class _LiveSettings:
         return connection
 
     def _file_version(self) -> object:
+        """A value that changes whenever the cluster file does; None without that file."""
         cluster = self._connection.cluster
         try:
             stat = os.stat(cluster.path) if cluster is not None else None

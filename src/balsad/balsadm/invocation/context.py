@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
 _NAME_THE_MEMBERS: Final = ("recover", "restore", "doctor", "status")
-"""For these commands, it is only evidence how the cluster was found."""
+"""These commands name the members themselves, so how the cluster was found is only a detail of their output."""
 _FOLLOW_THE_CLUSTER: Final = (
     *("balsadm", "status", "doctor", "top", "ui", "recover", "restore", "rollback", "k8s delete", "k8s undo"),
     *("member", "restart", "upgrade", "certs", "protect", "backup run", "backup follow"),
@@ -55,7 +55,7 @@ class Context:
         self.flags = command.merged_flags
         self.args = self.flags.args
         self.options: dict[str, str | list[str] | bool] = {}
-        """Those of the action that `recover` has chosen. No flag has them."""
+        """The options of the action that `recover` has chosen. They count as given flags, but are not in `flags`."""
         self.session = ClusterSession(self.flags, console, name)
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
@@ -74,13 +74,17 @@ class Context:
         """--yes accepts a loss of writes only if an operator has chosen this repair."""
 
     def _complete(self, connection: Connection) -> Connection:
-        """Hosts are inspected only if something is missing, so that a saved cluster costs nothing."""
+        """Add what the connection lacks: endpoints, routes or certificates.
+
+        Hosts are inspected only if something is missing, so that a saved cluster costs nothing.
+        """
         from balsad.balsadm.cluster.containers import may_be_in_containers
 
         if self.given("kubernetes"):
             from balsad.balsadm.invocation.pods import connect_to_pods
 
-            self._pods = self._pods if self._pods and not self._pods.cluster else connect_to_pods(self)
+            if not self._pods or self._pods.cluster:
+                self._pods = connect_to_pods(self)
             return self._pods
         if flags := self.given(*KUBERNETES_FLAGS):
             raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
@@ -167,7 +171,8 @@ class Context:
         """As many arguments as the command's use line names. Raises Problem."""
         names = self.command.use.split()[1:]
         needed = sum(1 for name in names if not name.startswith("["))
-        if not needed <= len(self.args) <= len(names) and not any("..." in name for name in names):
+        takes_any_number = any("..." in name for name in names)
+        if not needed <= len(self.args) <= len(names) and not takes_any_number:
             raise Problem("arguments", code=USAGE, use=f"{self.command.path.rpartition(' ')[0]} {self.command.use}")
 
     def reject_flags(self, *names: str, because: str) -> None:
@@ -192,11 +197,13 @@ class Context:
         return self.options | {flag.name: flag.value for flag in self.flags.flags.values() if flag.changed}
 
     def given(self, *names: str) -> list[str]:
-        """These parts of the request, as arguments for another command."""
+        """Those of these flags and options that were given, as arguments for another command."""
         arguments = []
         for name in names:
             option = self.options.get(name, [])
-            values = option if isinstance(option, list) else ["true" if option is True else option]
+            if option is True:
+                option = "true"
+            values = option if isinstance(option, list) else [option]
             arguments += given_flags(self.flags, name) or [f"--{name}={value}" for value in values]
         return arguments
 

@@ -41,12 +41,13 @@ class ContinuousBackup:
         self._reconfigure = threading.Event()
         self._is_archiving = False
         self._has_backup_failed = False
-        """It outlives the archiver, whose successor may find that no full backup is due."""
+        """Whether the last full backup failed. It outlives the archiver, whose successor may find that none is due."""
         self._failures: dict[type[events.Failure], tuple[float, Problem]] = {}
         """Since when reading or storing has failed, and why. The dictionary is replaced, never changed."""
         self._inputs: object = None
         """The files from which the archiver was built."""
         self._displaced_s: list[float] = []
+        """The latest times at which another archiver has replaced this one."""
         self._backup_lock = threading.Lock()
         self._last_backup = (0.0, "")
         """When this process last completed a full backup, and its name."""
@@ -137,7 +138,10 @@ class ContinuousBackup:
         self._on_event(event)
 
     def _take_backup(self, context: Context, age_s_max: float = 0.0) -> str:
-        """The name of a backup that this process has completed since that long before the call. Raises Problem."""
+        """Return the name of a backup of this process that is at most `age_s_max` old, and take one if there is none.
+
+        Without `age_s_max`, a backup that another process has made instead is accepted too. Raises Problem.
+        """
         since = time.time() - age_s_max
         with self._backup_lock:
             while self._last_backup[0] < since:
@@ -163,7 +167,8 @@ class ContinuousBackup:
                     if _read_inputs(context) != self._inputs:
                         self.restart()
             error, since_s = self.failure(), time.monotonic() - _DISPLACED_S
-            error = error if isinstance(error, PolicyOutdated) else self.failure(record_s)
+            if not isinstance(error, PolicyOutdated):  # Any other failure is published only once it has lasted.
+                error = self.failure(record_s)
             presence.update(self._role(error), error, sum(at_s > since_s for at_s in self._displaced_s))
         presence.leave()
 
@@ -188,7 +193,7 @@ class ContinuousBackup:
                         handshake.respond(response)
 
     def _response(self, request: Request) -> Response | None:
-        """None while the archiver is starting."""
+        """The response to an installer: a recent backup, or an error. None while the archiver is starting."""
         archiver, context = self.archiver, self._context.separate()
         with closing(context.session):
             try:

@@ -71,6 +71,7 @@ def opened_copy(
 def _opened(
     sources: Sources, name: str, open_local: Callable[[Sources, str], AbstractContextManager[T]]
 ) -> Iterator[T]:
+    """Open a copy with `open_local`. A copy on another host is fetched first."""
     if name.startswith(_TIMELINE) and name != _TIMELINE:
         overrides = {**sources.backups.overrides, "timeline": name.removeprefix(_TIMELINE)}
         sources, name = replace(sources, backups=replace(sources.backups, overrides=overrides)), f"{BACKUP}latest"
@@ -111,7 +112,10 @@ def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str
 
 
 def _fetch_server(files: ExitStack, sources: Sources, name: str, problem: Problem) -> str:
-    """Raises `problem`, which says that the name is nothing else, if it is no server either."""
+    """Fetch the data of the server with this name, and return the path of the copy.
+
+    `problem` is why the name could not be opened locally. It is raised again if no server has that name either.
+    """
     if not isinstance(problem, InvalidTime | BackupMissing | DirectoryMissing) or not _SERVER_NAME.fullmatch(name):
         raise problem
     from balsad.balsadm.invocation.server_data import fetch_server_data

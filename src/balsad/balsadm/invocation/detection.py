@@ -82,6 +82,7 @@ def _has_default_port(member: InstalledMember) -> bool:
 
 
 def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Connection:
+    """The connection to one cluster's members on this machine. Their endpoints come first, then those of the peers."""
     first = members[0]
     if listens_only_inside(first):
         refusal = Problem("container-loopback", code=REFUSED, member=first.server.name, source=first.source)
@@ -137,7 +138,7 @@ def _has_data(server: EtcdServer, stored: Sequence[KnownMember]) -> bool:
 
 
 def _start_obstacle(server: EtcdServer) -> Problem | None:
-    """Of a member whose settings name no URL. Its environment file may have been deleted or emptied."""
+    """Why a member whose settings name no URL cannot start. Its environment file may have been deleted or emptied."""
     if not server.flags and server.obstacle is not None:
         return server.obstacle
     try:
@@ -176,10 +177,12 @@ def _stored_revision(server: EtcdServer) -> int | None:
 def _initial_endpoints(member: InstalledMember) -> Iterator[str]:
     """Places to ask: the hosts of its `initial-cluster`, at its own client port. That setting has only peer URLs."""
     own = urlsplit(member.server.endpoints[0])
+    port = own.netloc.rpartition(":")[2]
     hosts = {hostname_of(url) for url in member.server.peer_urls}
     for _, url in member.initial_peers:
         if (host := hostname_of(url)) not in hosts and not is_loopback(host):
-            yield f"{own.scheme}://{f'[{host}]' if ':' in host else host}:{own.netloc.rpartition(':')[2]}"
+            url_host = f"[{host}]" if ":" in host else host
+            yield f"{own.scheme}://{url_host}:{port}"
 
 
 def _several_clusters(
@@ -201,7 +204,7 @@ def _several_clusters(
 
 
 def borrow_certificates(given: Connection) -> Connection:
-    """For https endpoints without any TLS file. It stays as it is if no member's settings can be read."""
+    """Give a connection that lacks all TLS files those of a member. It stays as it is if none can be read."""
     with visiting(_VISIT_S, may_prompt=True):
         for url in given.endpoints:
             if _is_publicly_trusted(url):
@@ -226,15 +229,21 @@ def _is_publicly_trusted(url: str) -> bool:
 
 
 def _files_of_member_at(url: str, host: MemberHost) -> dict[str, str]:
-    """Another host's files are held in the memory of this process, and its key only if the member requires one."""
+    """The TLS files with which a client reaches the member at `url`; empty if they are not found.
+
+    Another host's files are held in the memory of this process, and its key only if the member requires one.
+    """
     machine = machine_of(host).without_data()
     servers = [member.server for member in find_installed(host)]
     named = [server for server in servers if server.has_address([url]) or _listens_at(server, url)]
     # After a change of its host's address, a member's settings still have the old one.
     at_port = [server for server in servers if urlsplit(url).port in {urlsplit(own).port for own in server.endpoints}]
-    server = named[0] if named else at_port[0] if len(at_port) == 1 else None
-    if server is None or not (files := client_files(server, machine)) or not host.ssh:
-        return {} if server is None else files
+    if not named and len(at_port) != 1:
+        return {}
+    server = (named or at_port)[0]
+    files = client_files(server, machine)
+    if not files or not host.ssh:
+        return files
     if not server.flags.get("trusted-ca-file"):
         files |= {"cert": "", "key": ""}
     texts = {name: read_file(machine, path) for name, path in files.items() if path}
@@ -286,7 +295,7 @@ def _is_for_clients(machine: Machine, path: str) -> bool:
 
 
 def _with_files(connection: Connection, files: dict[str, str]) -> Connection:
-    """A certificate and its key are taken only together."""
+    """Add the TLS files that the connection lacks. A certificate and its key are taken only together."""
     if not files:
         return connection
     has_pair = bool(connection.cert or connection.key)

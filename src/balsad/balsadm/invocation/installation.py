@@ -56,7 +56,7 @@ _FIXED_BY_RESTART: Final = (
     "manifest-altered",
     "target-emptied",
 )
-"""A new process responds, and takes a new backup."""
+"""Problems that a restart of the job fixes: a new process responds, and takes a new backup."""
 _ACTIVE_S_MAX: Final = 180.0
 """Longer than a takeover from a silent archiver, and the pulse after it."""
 _HEARTBEAT_S_MAX: Final = 90.0
@@ -218,8 +218,9 @@ class Installation:
             handshake.request(self._invocation)
         while True:
             responses = _responses(handshakes)
-            for response in (response for response in responses if response.error):
-                raise Problem("job-fails", unit=service, reason=response.error, cause=response.error_id)
+            for response in responses:
+                if response.error:
+                    raise Problem("job-fails", unit=service, reason=response.error, cause=response.error_id)
             if len(responses) == len(handshakes):
                 return responses
             if not systemd.is_active(service) or systemd.invocation_id(service) != self._invocation:
@@ -232,15 +233,16 @@ class Installation:
             time.sleep(_POLL_S)
 
     def _verify(self, settings: BackupSettings, response: Response) -> Observed:
+        """Check the backup that the job has reported, and wait until its archiver, if it has one, is seen to work."""
         archive, identities = settings.recent_archive(), settings.identities()
         backup, url = archive.find(response.backup), redact(archive.target.url)
         is_readable = AGE not in backup.manifest.packed or bool(identities)
         if is_readable:
             expect, now = settings.table.get("expect", {}), datetime.now(UTC)
             with scratch_dir(os.environ, "drills") as scratch:
-                failures = run_restore_test(
+                _, failures = run_restore_test(
                     archive, backup, identities, scratch, expect=expect, read_all=False, now=now
-                )[1]
+                )
             self._context.output.find_errors(failures, backup.name)
             backup = archive.find(response.backup)
         else:
@@ -249,9 +251,10 @@ class Installation:
             raise Problem("job-backup-unusable", name=backup.name, url=url)
         host, is_standby = "", response.is_standby
         if self._job.kind is not JobKind.BACKUP:
-            host, is_standby = (
-                self._await_active_archiver(settings, archive) if is_standby else (socket.gethostname(), False)
-            )
+            if is_standby:
+                host, is_standby = self._await_active_archiver(settings, archive)
+            else:
+                host = socket.gethostname()
             self._await_heartbeat(settings, archive)
         self._context.output.report(*damage_findings(load_history(settings, archive)))
         return Observed(url, backup, is_readable, is_standby, host)
@@ -263,7 +266,7 @@ class Installation:
         """
         target, name, url = archive.target, self._job.cluster.name, redact(archive.target.url)
         deadline = time.monotonic() + _ACTIVE_S_MAX + 2 * settings.max_lag_s(target.url)
-        watched: tuple[object, Pulses] | None = None
+        watched: tuple[object, Pulses] | None = None  # The turn that is being watched, and the reader of its pulses.
         while time.monotonic() < deadline:
             current = load_history(settings, archive).timelines[-1]
             store, generation = open_for_writing(target, current), load_generation(target, name, archive.items)

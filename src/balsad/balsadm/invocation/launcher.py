@@ -57,6 +57,7 @@ class Launcher:
         refuse_for_pods(context)
         given = context.own_flags
         context.output.retry_command = context.repeated()
+        # These flags identify the command: it resumes an interrupted run that had the same ones.
         decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
         stored_names = _FLAG_NAMES_IN_JOURNALS.get(context.name, {})
         values = {stored_names.get(flag.name, flag.name): context.requested[flag.name] for flag in decisive}
@@ -79,9 +80,8 @@ class Launcher:
         context, runner = self.context, self.make_runner()
         journal = runner.interrupted
         if journal is not None and journal.facts.get("command") == runner.command and not context.flags.on("dry-run"):
-            runner.resume(
-                journal, timeout_s=parse_duration(context.flag("timeout")) if context.given("timeout") else None
-            )
+            timeout_s = parse_duration(context.flag("timeout")) if context.given("timeout") else None
+            runner.resume(journal, timeout_s=timeout_s)
             raise Done
         if journal is not None and not supersedes:
             refuse_second(state_dir(os.environ, "repairs"), journal.cluster)

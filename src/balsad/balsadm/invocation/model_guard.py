@@ -24,7 +24,9 @@ def own_location(path: str, members: Membership) -> str:
     """`HOST:FILE` for this machine's cluster file. The other hosts may know this one only by its member's address."""
     hosts = (hostname_of(url) for member in members.members for url in member.peer_urls if url.startswith("http"))
     host = next((host for host in hosts if not is_loopback(host) and not ssh_to(host)), socket.gethostname())
-    return f"{f'[{host}]' if ':' in host else host}:{os.path.abspath(path)}"
+    if ":" in host:
+        host = f"[{host}]"
+    return f"{host}:{os.path.abspath(path)}"
 
 
 def read_model(location: str, name: str) -> Mapping[str, Any]:

@@ -17,7 +17,10 @@ _OWNED_FLAGS: Final = ("set", "unset", "only")
 
 
 def refuse_unsupported(context: Context, statefulset: StatefulSet) -> None:
-    """A member without a pod, as after a scale-down, may be removed."""
+    """Refuse a command or a flag that does not apply to pods.
+
+    A member without a pod, as after a scale-down, may be removed.
+    """
     if context.name in _OWNED_COMMANDS or context.given(*_OWNED_FLAGS):
         raise owner_refusal(statefulset)
     if context.name == "member remove":

@@ -83,7 +83,7 @@ def discover(context: Context, statefulset: StatefulSet | None = None) -> tuple[
 
 
 def _login(context: Context) -> dict[str, str]:
-    """The current context is recorded, so that switching it later has no effect."""
+    """The settings that select kubectl's context. It is recorded by name, so that switching it later has no effect."""
     name = context.flag("context")
     if not name:
         command = Kubectl(namespace="default").command("config", "current-context")
@@ -98,7 +98,7 @@ def _login(context: Context) -> dict[str, str]:
 
 
 def _find_references(context: Context, member: MemberPod) -> dict[str, str]:
-    """The credentials that no flag supplies."""
+    """References to the pod's own credentials, for those that no flag supplies."""
     references = {}
     if member.endpoint.startswith("https"):
         if not context.flag("cacert"):
@@ -111,7 +111,7 @@ def _find_references(context: Context, member: MemberPod) -> dict[str, str]:
 
 
 def _cluster_id(context: Context, member: MemberPod) -> str:
-    """Empty if etcd does not respond, provided that the pods are recognizably etcd's."""
+    """The cluster's ID. It is empty if etcd does not respond, provided that the pods are recognizably etcd's."""
     session = context.session
     session.needs_login = False
     client = session.client

@@ -36,14 +36,19 @@ class Presence:
         self._writers: dict[str, tuple[RecordWriter, GenerationReader]] = {}
 
     def update(self, role: Role, error: Problem | None, displaced: int) -> None:
-        """Publish the record if it is due or has changed."""
-        now_s, state = time.monotonic(), (role, error and error.id, displaced, self._context.session.connection.cluster)
+        """Publish the record if it is due or has changed.
+
+        `displaced` is how often another archiver has recently replaced this one.
+        """
+        now_s = time.monotonic()
+        state = (role, error and error.id, displaced, self._context.session.connection.cluster)
         if state != self._state or now_s >= self._due_s:
             self._state, self._due_s = state, now_s + self._interval_s
             if role is not Role.STARTING or self._published is not None:
                 last = self._published
                 self._publish(role, error, displaced)
-                if self._published is last:  # After an outage of the target, the others must not take it for lost.
+                if self._published is last:
+                    # Nothing was written. Retry soon, so that after an outage the others do not take it for lost.
                     self._due_s = now_s + self._interval_s / 6
         if now_s >= self._members_due_s and role in (Role.ACTIVE, Role.STANDBY) and not self._context.selects_copy:
             self._members_due_s = now_s + self._interval_s / 2
@@ -52,7 +57,7 @@ class Presence:
                     session.probe()  # It records the members, which outlive the configured endpoints.
 
     def leave(self) -> None:
-        """Only a guard on a host is expected back. A pod returns under another name."""
+        """Publish that this process ends. Only a guard on a host is expected back: a pod returns under another name."""
         if self._published is not None:
             is_service = self._context.name == "guard" and "KUBERNETES_SERVICE_HOST" not in os.environ
             self._publish(Role.STOPPED if is_service else Role.REMOVED, None, 0)

@@ -115,17 +115,19 @@ def review_guards(
     """Stop expecting the guards that are lost. Returns the partners that work, and findings about the others."""
     name, here = context.session.connection.name, socket.gethostname()
     partners, lost, outdated = [], set(), set()
-    for policy, own in zip(policies, observed, strict=True):
+    for policy, observation in zip(policies, observed, strict=True):
         target, now = policy.target(), time.time()
         generation, records = load_generation(target, name), load_guards(policy)
         current = without_succeeded(records, now)
         for record in records:
             if record.is_lost(now) or record not in current:
                 remove_guard(target, name, record, now)
-                lost |= {record.host} - {own.host for own in current if not own.is_lost(now)}
+                live_hosts = {guard.host for guard in current if not guard.is_lost(now)}
+                if record.host not in live_hosts:
+                    lost.add(record.host)
             elif record.host != here and generation.updates_for(record.settings):
                 outdated.add(record.host)
-            elif record.host != here and record.is_partner(now, own.active_host) and not policy.is_copy:
+            elif record.host != here and record.is_partner(now, observation.active_host) and not policy.is_copy:
                 partners.append(record)
     findings = [Finding(id="protect-guard-forgotten", about=host, severity="info", remedy="") for host in sorted(lost)]
     findings += [Finding(id="protect-guard-outdated", about=host, remedy=PROTECT) for host in sorted(outdated)]

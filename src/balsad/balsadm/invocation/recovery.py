@@ -113,7 +113,7 @@ class Recovery:
         self.dialog = dialog
         self._make_claim = make_claim
         self._host_surveys = HostSurveys()
-        """Of the last survey."""
+        """What the last survey has read from the hosts."""
         self.steps: list[dict[str, object]] = []
         self.attempted: set[RecoveryAction] = set()
         self.outdated: set[RecoveryAction] = set()
@@ -174,7 +174,7 @@ class Recovery:
             raise unused
 
     def exit_code(self, code: int) -> int:
-        """A refusal says that nothing was changed, which is untrue after an earlier step."""
+        """The exit code of the whole run. That of a refusal says that nothing changed, which is untrue after a step."""
         has_changed = any(step["code"] not in _UNCHANGED for step in self.steps)
         return PARTLY if code in _UNCHANGED and has_changed else code
 
@@ -197,11 +197,8 @@ class Recovery:
         with surveying_once(self._host_surveys):
             self.context.announce_cluster()  # without a cluster file, this inspects the local host
             report = examine(self.context, checks, depth=Depth.REPAIR, new_addresses=moved, gone=answers.gone)
-        if (
-            report.failure is not None
-            and report.failure.code == USAGE
-            and not (report.members or report.facts.refused_access)
-        ):
+        is_found = report.members or report.facts.refused_access
+        if report.failure is not None and report.failure.code == USAGE and not is_found:
             raise report.failure
         self._note_replacements(report)
         self.answers = with_implied_addresses(report.facts, self.answers)
@@ -209,7 +206,10 @@ class Recovery:
         return report, situations(report.facts, self.answers)[0]
 
     def _settled(self) -> tuple[Examination, Situation]:
-        """A member that hangs may only be busy, and is restarted only if it stays so."""
+        """Survey the cluster, and repeat that for a while if the situation may pass by itself.
+
+        A member that hangs may only be busy, and is restarted only if it stays so.
+        """
         deadline = time.monotonic() + TIMING.settle_s
         report, situation = self._survey()
         while _may_pass(report, situation):  # at least once, because the first survey alone can pass the deadline
@@ -230,7 +230,10 @@ class Recovery:
         return bool(ClusterClient(self.session.client, self.session.loop, self.session).serving(urls))
 
     def _check_answers(self, report: Examination) -> None:
-        """A name that is no member may be that of one which an earlier run has removed."""
+        """Raises Problem if an answer names an unknown member, or says that a member which is alive is gone.
+
+        A recorded name is accepted although it is no member: an earlier run may have removed it.
+        """
         members, answers = report.facts.members, self.answers
         recorded = {member.name for record in self.session.recorded for member in record.members}
         known = {member.name for member in members} | recorded | (answers.gone & answers.addresses.keys())
@@ -255,7 +258,10 @@ class Recovery:
         self.answers = replace(self.answers, addresses={**blank, **self.answers.addresses})
 
     def _forget_answers(self, situation: Situation) -> None:
-        """A replacement has the name of the lost member, and a source is restored once."""
+        """Drop the answers that an action has used up.
+
+        A replacement has the name of the lost member, which is then no longer gone. A source is restored only once.
+        """
         answers = self.answers
         if situation.id is SituationId.REPLACEMENT:
             addresses = {name: address for name, address in answers.addresses.items() if name not in situation.members}
@@ -295,7 +301,7 @@ class Recovery:
                 self._operate(report, situation, action)
 
     def _advise_on_clients(self, report: Examination) -> None:
-        """The interrupted run would have ended with this. Kubernetes is restarted for the operator."""
+        """Give the advice with which the interrupted rebuild would have ended. balsadm restarts Kubernetes itself."""
         if all(visit.installation.installer is not Installer.KUBEADM for visit in report.visits.values()):
             self.output.show(Report(later_steps=[NextStep(Note("clients.after-rebuild", {}))]))
 
@@ -372,18 +378,25 @@ class Recovery:
         self._reconnect(report)
 
     def _may_plan_again(self, problem: Problem, action: Operate) -> bool:
-        """A member may have come back. Kubernetes keeps restarting a failing pod, which may also join by itself."""
+        """Whether the action was refused only because its plan is outdated, for the first time.
+
+        A member may have come back. Kubernetes keeps restarting a failing pod, which may also join by itself.
+        """
         has_pod_changed = self.session.connection.statefulset is not None and isinstance(problem, PlanChanged)
         return (has_pod_changed or isinstance(problem, HasQuorum)) and action not in self.outdated
 
     def _require_login(self) -> None:
-        """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
+        """Ask for a login, or raise Problem, if the present credentials may not take a snapshot.
+
+        A member's certificate may be enough for the survey, and name no user who can do that.
+        """
         try:
             require_backup_access(self.session)
-        except Problem as problem:  # any other failure is for the operation to report
-            if isinstance(problem, BackupNotPermitted) and not (
-                self.dialog.is_interactive and self.session.ask_for_login()
-            ):
+        except Problem as problem:
+            if not isinstance(problem, BackupNotPermitted):
+                return  # The operation reports any other failure.
+            has_logged_in = self.dialog.is_interactive and self.session.ask_for_login()
+            if not has_logged_in:
                 refusal = UserWanted(problem.facts["reason"])
                 raise refusal.suggest(RECOVER.with_arguments("--user", "root")) from problem
 
@@ -400,7 +413,7 @@ class Recovery:
         self.session.add_endpoints([second_cluster.endpoint for second_cluster in report.facts.second_clusters])
 
     def _reconnect(self, report: Examination) -> None:
-        """An operation may have changed the cluster file, the certificates and the addresses."""
+        """Connect anew, because an operation may have changed the cluster file, the certificates and the addresses."""
         members, addresses = report.facts.members, self.answers.addresses
         urls = [url for member in members for url in member.client_urls[:1] if member.name not in self.answers.gone]
         urls += [
@@ -415,7 +428,8 @@ class Recovery:
             self.session.add_endpoints(urls)
 
     def _start(self, report: Examination, situation: Situation) -> None:
-        hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
+        hosts = [report.visits[name].installation.host for name in situation.members]
+        hung = _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
         texts |= {name: "step.restart-empty" for name in hung if report.visits[name].evidence.waits_without_data}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
@@ -428,7 +442,7 @@ class Recovery:
             self.output.report(*disabled_at_boot([host for host in hosts if host.name in started]))
 
     def _await_started(self, watches: Mapping[str, ProcessWatch]) -> set[str]:
-        """Until they serve, one has exited, or all are up and have had the time for an election.
+        """Wait until the members serve, one has exited, or all are up and have had the time for an election.
 
         Returns the members whose start has succeeded. After a failure, those are only the ones that serve.
         """
@@ -470,6 +484,7 @@ def _changing_hosts(report: Examination) -> list[str]:
 
 
 def _hung(report: Examination, situation: Situation) -> list[str]:
+    """The members that the situation wants started although their process is running."""
     members = report.facts.members if isinstance(situation.action, StartMembers) else ()
     return [member.name for member in members if member.name in situation.members and member.host.is_running]
 
@@ -482,6 +497,7 @@ def _is_final(report: Examination, situation: Situation) -> bool:
 
 
 def _may_pass(report: Examination, situation: Situation) -> bool:
+    """Whether the situation may end by itself within seconds."""
     if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
         return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
     return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

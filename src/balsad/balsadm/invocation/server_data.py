@@ -47,7 +47,7 @@ def _save_snapshot(sources: SurveyInputs, name: str, endpoint: str, path: str) -
 
 
 def _find_server(sources: SurveyInputs, name: str) -> KnownMember | None:
-    """Only the survey of `recover` finds every former member, so it follows if a quick one does not have the name."""
+    """Find a server by its name: with a quick survey, and then with that of `recover`, which finds every former one."""
     for depth in (Depth.FAILED_HOSTS, Depth.ALL_HOSTS):
         with sources.output.muted():
             facts = take_survey(sources, depth).facts
@@ -57,7 +57,7 @@ def _find_server(sources: SurveyInputs, name: str) -> KnownMember | None:
 
 
 def _server_in(facts: Facts, name: str) -> KnownMember | None:
-    """It has a client URL only if it responds there."""
+    """The server with this name in a survey. It has a client URL only if it responds there."""
     servers = [KnownMember(name=member.name, peer_urls=tuple(member.peer_urls)) for member in facts.members]
     servers += [KnownMember(name=copy.name, peer_urls=(copy.peer_url,)) for copy in facts.copies if copy.peer_url]
     peer_urls = next((server.peer_urls for server in servers if server.name == name), ())

@@ -73,10 +73,11 @@ def report_contents(
     if shows_table:
         sizes = Note("space.left", {"total": humanize_bytes(total), "left": humanize_bytes(left)})
         output.show(Report(situation=[Table(rows, ("prefix", "bytes", "revisions", "keys")), sizes]))
-    is_history = 2 * left < total
-    tree = descend(
-        {key: size for share in found for key, size in (share.written if is_history else share.latest).items()}
-    )
+    is_history = 2 * left < total  # A compaction would free more than half.
+    size_by_key: dict[bytes, int] = {}
+    for share in found:
+        size_by_key.update(share.written if is_history else share.latest)
+    tree = descend(size_by_key)
     if not is_history:
         report_responsible(output, tree, left)
     elif tree:

@@ -60,6 +60,7 @@ def replace_certificates(
     context = launcher.context
     may_restart = task is Task.RENEW_CA or context.name == "certs install"
     earlier = interrupted_operation(context.session)
+    # A renewal that restarts no member may run within an interrupted operation, which `within` then names.
     within = earlier.id if earlier is not None and earlier.admits_renewal and not may_restart else ""
     runner = launcher.make_runner() if within else launcher.start()
     context.output.status("certs.finding-members")

@@ -170,7 +170,10 @@ class _Services:
         return salvage_member(self.context, host, self.journal)
 
     def is_start_enough(self) -> bool:
-        """Ask the table of situations. A survey changes the endpoints of its session, so it gets one of its own."""
+        """Whether starting the members would let the cluster serve, according to the table of situations.
+
+        A survey changes the endpoints of its session, so it gets one of its own.
+        """
         gone = frozenset(self.action.gone)
         with closing(SilentContext(self.context)) as silent:
             try:
@@ -190,7 +193,7 @@ def _export_command(context: Context, action: Rebuild, origin: RestoreOrigin) ->
 
 
 def origin_of(context: Context, source: OpenedSource | None) -> RestoreOrigin:
-    """Without a source, the cluster is made of a member's data."""
+    """Where the new cluster's data comes from. Without a source, that is a member."""
     point = source.point if source else None
     return RestoreOrigin(
         target=context.backups.target().url if context.flag("target") else "",

@@ -38,6 +38,7 @@ def recover_space(launcher: Launcher, action: RecoverSpace) -> None:
 
     @cache  # the second plan compacts at the confirmed revision
     def history() -> tuple[str, int, int]:
+        """Save a snapshot. Returns its member, the revision to compact at, and the size after that compaction."""
         path = journal.path(BACKUP)
         source = save_history(cluster, path)
         found = report_contents(context.session, output, path, source, shows_table=shows_table)
