@@ -131,3 +131,9 @@ def _sockets(host: MemberHost, pid: str) -> Iterator[_Address]:
             words, _, port = fields[1].partition(":")
             packed = b"".join(bytes.fromhex(word)[::-1] for word in re.findall(".{8}", words))
             yield str(ipaddress.ip_address(packed)), int(port, 16)
+
+
+def is_published_in_snapshot(host: MemberHost, member_id: int) -> bool | None:
+    """Whether the leader's snapshot has the member's own client URLs; None until it is adopted. Raises Problem."""
+    state = machine_of(host).run(_SCRIPT.call("snapshot_state", f"{host.data_dir}/member/snap", f"{member_id:x}"))
+    return state == "published" if state else None

@@ -24,3 +24,16 @@ deleted_files() {
     if ! ls "$3"/*.wal > /dev/null 2>&1 || is_log_replaced "$1" "$3"; then echo wal
     elif [ ! -f "$2" ] || [ "$open" = '/member/snap/db (deleted)' ]; then echo db; fi
 }
+
+# SNAP-DIR MEMBER-ID. Prints nothing until the member has adopted a snapshot from the leader, which has the members as
+# JSON. etcd receives the db as a .snap.db file, then syncs the .snap file and its log, and then renames the db.
+snapshot_state() {
+    last=''
+    for last in "$1"/*.snap; do :; done
+    if [ ! -f "$last" ]; then return; fi
+    for received in "$1"/*.snap.db; do
+        if [ -e "$received" ]; then return; fi
+    done
+    if LC_ALL=C grep -q "\"Path\":\"/0/members/$2/attributes\"[^}]*clientURLs" "$last"; then echo published
+    else echo unpublished; fi
+}

@@ -86,6 +86,7 @@ class CommandSupervisor(ShellSupervisor):
         """Supplies the other command if the cluster file has only one."""
         self.runs_image = self._detected.runs_image
         self.retries_forever = self._detected.retries_forever
+        self.restarts_quickly = self._detected.restarts_quickly
         self.starts_stored_settings = not host.start
 
     @classmethod

@@ -157,6 +157,8 @@ class Supervisor(ABC):
     """Whether scripts may use the files of a member that runs."""
     retries_forever: bool = False
     """Whether it keeps starting a member that has failed."""
+    restarts_quickly: bool = True
+    """Whether `restart` takes about as long as the member itself needs. A kubelet needs many seconds."""
     starts_stored_settings: bool = True
     """Whether `start` is known to run the settings and the process that detection finds."""
 

@@ -44,6 +44,7 @@ from balsad.balsadm.operations.engine.joining import (
     restart_for_logins,
 )
 from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.publish_retry import skip_publish_retry
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
@@ -297,6 +298,7 @@ class AddMember(MembershipChange[AddPlan]):
                 sync_renames(machine_of(host), host.data_dir)
             with supervisor.unlimited_start():
                 supervisor.start()
+                skip_publish_retry(self.cluster, host, self.plan.member_id)
                 self._await_caught_up()
                 if restart_for_logins(self.cluster, self.runtime.pass_gate, supervisor.host, self.plan.member_id):
                     self._await_caught_up()

@@ -7,6 +7,11 @@ set -e
 # A zombie has an empty command line.
 has_exited() { if [ -n "$pid" ]; then ! grep -qs . "/proc/$pid/cmdline"; else ! is_open; fi; }
 wait_for() {
+    # A member usually exits at once, and the cluster may be down meanwhile.
+    for _ in 1 2 3 4 5; do
+        if "$1"; then return; fi
+        sleep 0.03
+    done
     left=$(($2 * 5))
     until "$1"; do
         left=$((left - 1))

@@ -52,6 +52,7 @@ _observed_holds: Final[set[tuple[str, str]]] = set()
 class PodSupervisor(Supervisor):
     needs_release = True
     runs_image = True
+    restarts_quickly = False
     is_data_reachable_while_running = False
     stale_address_s = 60.0  # CoreDNS and a cache on the node each keep a record for up to 30 s
 

@@ -57,6 +57,7 @@ def _outside(manifest: str) -> str:
 class StaticPodSupervisor(ShellSupervisor):
     runs_image = True
     retries_forever = True
+    restarts_quickly = False
 
     @classmethod
     def controls(cls, host: MemberHost) -> bool:
