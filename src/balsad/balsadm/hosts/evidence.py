@@ -19,6 +19,7 @@ from balsad.balsadm.hosts.files import is_same_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.survey_cache import read_once
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
@@ -103,7 +104,8 @@ def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
         paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
     if running is not None and running.settings is not None and running.settings.config_path:
         paths["open_db"] = running.open_db  # the config file may have been edited since the start
-    state = Probe(machine_of(host)).ask(_SCRIPT.call("probe_data_dir", **paths)).text("state")
+    machine, script = machine_of(host), _SCRIPT.call("probe_data_dir", **paths)
+    state = read_once(machine, script, lambda: Probe(machine).ask(script).text("state"))
     if state == "denied":
         raise PermissionMissing(host, host.data_dir)
     if running is None or state in ("", "lost"):

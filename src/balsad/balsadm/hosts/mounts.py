@@ -15,6 +15,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.survey_cache import run_once
 from balsad.balsadm.hosts.transport.machine import CALL_S, machine_of
 
 _FSTAB: Final = "/etc/fstab"
@@ -71,7 +72,7 @@ def _ask_host(host: MemberHost, timeout_s: float) -> MountCheck:
         return MountCheck(unchecked="its data directory is unknown")
     script = PATHS.call("missing_member_mounts", host.data_dir, host.wal_dir)
     missing, unchecked = [], ""
-    for row in dict.fromkeys(machine_of(host).run(script, timeout_s=timeout_s).splitlines()):
+    for row in dict.fromkeys(run_once(machine_of(host), script, timeout_s=timeout_s).splitlines()):
         state, *fields = row.split("\t")
         if state == "unreadable":
             unchecked = f"{fields[0]} cannot be read"

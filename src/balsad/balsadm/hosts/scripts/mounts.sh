@@ -18,6 +18,8 @@ unit_mounts() {
     for file in /etc/systemd/system/*.mount /run/systemd/system/*.mount /run/systemd/generator/*.mount \
         /usr/local/lib/systemd/system/*.mount /usr/lib/systemd/system/*.mount /lib/systemd/system/*.mount; do
         case $seen in */"${file##*/}"/*) continue ;; esac
+        # A unit is named after its mount point. Every host has these, and a shell reads them slowly.
+        case ${file##*/} in proc-* | sys-* | dev-hugepages.mount | dev-mqueue.mount) continue ;; esac
         if [ ! -r "$file" ]; then continue; fi
         seen=$seen${file##*/}/ point='' source=- options='' origin=${file##*/}
         while IFS=" =$tab" read -r key value || [ -n "$key" ]; do

@@ -24,6 +24,9 @@ _shells: Final[ContextVar[dict[str, ConnectionPool] | None]] = ContextVar("shell
 @contextmanager
 def reusing_shells() -> Iterator[None]:
     """For a block that only reads hosts: its calls share their shells. Starting one takes longer than most scripts."""
+    if _shells.get() is not None:
+        yield
+        return
     pools: dict[str, ConnectionPool] = {}
     token = _shells.set(pools)
     try:

@@ -296,12 +296,8 @@ class DataGate:
         return _Assessment(lost, positions, bool(serving))
 
     def _is_placed(self, host: MemberHost) -> bool:
-        try:
-            return supervisor_of(host).is_placed(self._journal.stamp)
-        except FilesInUse:
-            if PLAN in self._journal.done:
-                raise
-            return False
+        """Nothing is moved before the plan is in the journal."""
+        return PLAN in self._journal.done and supervisor_of(host).is_placed(self._journal.stamp)
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""

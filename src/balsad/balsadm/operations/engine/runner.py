@@ -47,7 +47,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.staging import LocalCopyDamaged
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
-from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable, reusing_shells
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, resumption, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
@@ -188,9 +188,10 @@ class Runner:
             with surveying_once(self.host_surveys):  # it inspects only the hosts that do not change
                 baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
             lock.acquire(cluster_lock, baseline.hosts, claim)
-            operation = plan_again(self.output, operation, plan)
-            if (displacement := operation.displacement()) is not None:
-                data_gate.require_unchanged(displacement)
+            with reusing_shells():
+                operation = plan_again(self.output, operation, plan)
+                if (displacement := operation.displacement()) is not None:
+                    data_gate.require_unchanged(displacement)
             self._begin(operation, cluster_lock, baseline)
             with self._reporting_interruption(operation):
                 self._perform(operation, cluster_lock, claim, baseline, data_gate)

@@ -36,7 +36,7 @@ from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
 from balsad.balsadm.hosts.last_segment import fetch_segments_since
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
-from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import (
@@ -61,9 +61,10 @@ class _CacheKey(NamedTuple):
 
 
 _position_cache: Final[dict[_CacheKey, DataPosition]] = {}
-"""A log is transferred again only if its files have changed."""
+"""A log is transferred again only if its files have changed. Damaged files are read each time."""
 
 
+@reusing_shells()
 def read_positions(
     hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None, whole_log: bool = False
 ) -> list[DataPosition]:
@@ -113,7 +114,9 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
     """Read one member's files, unless they are unchanged since the last time. Damage becomes a reason."""
     fingerprint = placement.fingerprint(host)
     key = _CacheKey(host.ssh, host.data_dir, fingerprint, whole_log)
-    if fingerprint and key in _position_cache:
+    if key in _position_cache:
+        if not fingerprint:
+            _require_permission(host)
         return replace(_position_cache[key], name=host.name)
     db = _read_db(host)
     position = replace(_read_log(host, db, directory, whole_log=whole_log), fingerprint=fingerprint)
@@ -123,10 +126,12 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
     if position.begins and has_nameless_member:
         published = read_published(host, position.members, directory)
         position = replace(position, members=with_published(position.members, published))
-    if position.has_log and not position.db_reason:
-        _position_cache[key] = position
-    else:
+    is_intact = position.has_log and not position.db_reason
+    if not is_intact:
         _require_permission(host)
+    is_empty = not position.has_data and not position.db_reason and not position.has_log
+    if is_intact if fingerprint else is_empty:
+        _position_cache[key] = position
     return position
 
 

@@ -13,6 +13,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.interface import Denial, StartFault
+from balsad.balsadm.hosts.survey_cache import read_once, run_once
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -29,17 +30,25 @@ _DENIAL: Final = re.compile(r"(?m)^(directory|owner|mode) (/.*)$")
 
 def require_startable(host: MemberHost) -> None:
     """Raises Problem."""
-    probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_unit", host.service))
-    report = unit.Report(probe.text("report"))
+    machine = machine_of(host)
+    report, files = _read_unit(host)
     if report["LoadState"] != "loaded":
         return
     if report["Transient"] == "yes":
         raise Problem("unit-transient", code=REFUSED, member=host.name, host=host.place, service=host.service)
-    tests = [*_unit_tests(report), *_path_tests(report, host), *_condition_tests(probe.text("files"), host)]
-    probe.ask(_SCRIPT.text, *(Script().call("require", index, *test) for index, (_, test) in enumerate(tests)))
+    tests = [*_unit_tests(report), *_path_tests(report, host), *_condition_tests(files, host)]
+    calls = tuple(Script().call("require", index, *test) for index, (_, test) in enumerate(tests))
+    probe = read_once(machine, calls, lambda: Probe(machine).ask(_SCRIPT.text, *calls))
     if failed := [tests[int(index)][0] for index in probe.sections["failed"]]:
         facts = {"member": host.name, "host": host.place, "service": host.service, "directives": ", ".join(failed)}
         raise Problem("unit-cannot-start", code=REFUSED, **facts)
+
+
+def _read_unit(host: MemberHost) -> tuple[unit.Report, str]:
+    """All properties of the member's unit, and the text of its files."""
+    machine, script = machine_of(host), _SCRIPT.call("probe_unit", host.service)
+    probe = read_once(machine, script, lambda: Probe(machine).ask(script))
+    return unit.Report(probe.text("report")), probe.text("files")
 
 
 def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None:
@@ -68,8 +77,7 @@ def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None
 
 def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denial]:
     """Test paths with the user and the groups of the unit. Raises Problem."""
-    machine = machine_of(host)
-    report = unit.Report(machine.run(_SCRIPT.call("systemctl", "show", "--", host.service)))
+    report, _ = _read_unit(host)
     has_other_view = report["DynamicUser"] == "yes" or any(report[name] for name in _MAPPINGS)
     is_privileged = "cap_dac" in report["AmbientCapabilities"] or re.search(
         r"flags=[^;]*(privileged|setuid)", report["ExecStartEx"]
@@ -77,7 +85,7 @@ def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denia
     if not report["User"] or has_other_view or is_privileged:
         return {}
     identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
-    output = machine.run(_SCRIPT.call("denied_paths", *paths, **identity))
+    output = run_once(machine_of(host), _SCRIPT.call("denied_paths", *paths, **identity))
     return {path: Denial(kind) for kind, path in _DENIAL.findall(output)}
 
 
