@@ -369,6 +369,7 @@ def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterCli
     """A client for the selected cluster. With `may_be_down`, neither a response nor a login is required yet."""
     if not may_be_down:
         return ClusterClient(session.client, session.loop, session)
+    session.expect_members()
     client = make_client(session.connection, session.loop, session.console)
     endpoints = session.connection.endpoints
     client = session.call(

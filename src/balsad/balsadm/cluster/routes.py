@@ -106,6 +106,13 @@ def wait_only_once(*, expects_lost_hosts: bool) -> None:
     _selection.silent.expects_lost_hosts |= expects_lost_hosts
 
 
+def expect_members(client_urls: Sequence[str], voters: Sequence[Sequence[str]]) -> None:
+    """Tell `wait_only_once` where the selected cluster is. `voters` has the peer URLs of each."""
+    if _selection.silent is not None:
+        _selection.silent.client_addresses = list(map(_split, client_urls))
+        _selection.silent.voters = [list(map(_split, peer_urls)) for peer_urls in voters]
+
+
 def is_unreachable(url: str) -> bool:
     """Whether this command has waited in vain for a connection to the URL, and its host still accepts none."""
     return _selection.silent is not None and _selection.silent.is_unreachable(*_split(url))

@@ -98,6 +98,7 @@ class ClusterSession:
         from balsad.balsadm.cluster.members import log_in, without_foreign_endpoints
 
         self.before_connecting()
+        self.expect_members()
         client = make_client(self.connection, self.loop, self.console)
         client = self.call(
             without_foreign_endpoints(
@@ -200,6 +201,16 @@ class ClusterSession:
         if (replicas := self.connection.replicas) and all(member.peer_urls for member in replicas.members):
             return (replicas,)
         return () if cluster is None or not cluster.path else read_notes(notes_path(cluster.path), cluster.name)
+
+    def expect_members(self) -> None:
+        """Pass on the members that are known without asking the cluster: from this host's data, or from the record."""
+        from balsad.balsadm.cluster import routes
+
+        members = [member for record in self.recorded[-1:] for member in record.members]
+        if self.connection.detected is not None:
+            members = list(self.connection.detected.stored_members)
+        client_urls = [*self.connection.endpoints, *(url for member in members for url in member.client_urls)]
+        routes.expect_members(client_urls, [member.peer_urls for member in members if not member.is_learner])
 
     @property
     def other_urls(self) -> tuple[str, ...]:

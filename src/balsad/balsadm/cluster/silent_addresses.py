@@ -11,6 +11,8 @@ first question that is slow, and keeps it open. Later ones wait for its outcome,
 Nothing is assumed from the past: an address is silent only while that question is still unanswered. A server that
 begins to serve answers it, and one that is stopped or restarted resets it. A host that returns is noticed within
 `_ATTEMPT_S`.
+
+The limit is long enough for an election. It is only `_ATTEMPT_S` if the peer ports show that none can succeed.
 """
 
 from __future__ import annotations
@@ -21,22 +23,22 @@ import select
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
+
+from balsad.balsadm.cluster.peer_ports import VERSION_REQUEST, Address, is_quorum_impossible
 
 _SLOW_S: Final = 0.25
 """A server that responds within this time causes no further connection."""
 _ATTEMPT_S: Final = 1.0
 RESPONSE_S: Final = 3.0
 """How long a probe waits for a server."""
-_REQUEST: Final = b"GET /version HTTP/1.0\r\n\r\n"
-"""Any server reacts to it. One that expects TLS closes the connection."""
 
 
 class NoResponseError(TimeoutError):
-    """The server accepts connections, and has left a request unanswered for `RESPONSE_S`."""
+    """The server accepts connections, and has left a request unanswered beyond the limit."""
 
     def __init__(self) -> None:
         super().__init__("it accepts connections, but no request")
@@ -46,12 +48,16 @@ class NoResponseError(TimeoutError):
 class _Watch:
     since: float
     is_accepted: bool = False
+    lacks_quorum: bool = False
 
 
 class SilentAddresses:
     def __init__(self) -> None:
         self.expects_lost_hosts = False
         """Whether the operator has declared hosts lost. One attempt to connect is then enough."""
+        self.client_addresses: Sequence[Address] = ()
+        self.voters: Sequence[Sequence[Address]] = ()
+        """The peer addresses of each voter of the cluster that has these client addresses, as far as they are known."""
         self._watches: dict[tuple[str, int], _Watch] = {}
         self._is_closed = False
 
@@ -68,7 +74,8 @@ class SilentAddresses:
         """Raises OSError."""
         if self.is_unreachable(host, port):
             raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
-        if (watch := self._find(host, port)) and time.monotonic() - watch.since > RESPONSE_S:
+        watch = self._find(host, port)
+        if watch and time.monotonic() - watch.since > (_ATTEMPT_S if watch.lacks_quorum else RESPONSE_S):
             raise NoResponseError
 
     def watch_if_slow(self, host: str, port: int, has_reacted: Callable[[], bool]) -> None:
@@ -97,8 +104,13 @@ class SilentAddresses:
             if (connection := self._connect(address)) is not None:
                 with connection:
                     watch.is_accepted = True
+                    threading.Thread(target=self._ask_peers, args=[watch], name="peers", daemon=True).start()
                     self._await_reaction(connection)
         del self._watches[address]
+
+    def _ask_peers(self, watch: _Watch) -> None:
+        if any(self._find(*address) is watch for address in self.client_addresses):
+            watch.lacks_quorum = is_quorum_impossible(self.voters, expects_lost_hosts=self.expects_lost_hosts)
 
     def _connect(self, address: tuple[str, int]) -> socket.socket | None:
         """Keep trying until the command ends. Raises ConnectionError."""
@@ -118,7 +130,7 @@ class SilentAddresses:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
         with suppress(AttributeError):  # macOS lacks it
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
-        connection.sendall(_REQUEST)
+        connection.sendall(VERSION_REQUEST)
         readable = select.poll()
         readable.register(connection, select.POLLIN)
         while not self._is_closed and not readable.poll(1000 * _SLOW_S):

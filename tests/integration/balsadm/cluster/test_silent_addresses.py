@@ -1,11 +1,14 @@
 """A server that does not respond is waited for only once, and is noticed when it does."""
 
 import socket
+import threading
 from contextlib import ExitStack, closing, suppress
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 import pytest
 
 from balsad.balsadm.cluster import routes, silent_addresses
+from balsad.balsadm.cluster.peer_ports import is_quorum_impossible
 from balsad.balsadm.cluster.probing import probe_member
 from balsad.balsadm.cluster.silent_addresses import NoResponseError, SilentAddresses
 from balsad.balsadm.cluster.verdict import Contact
@@ -89,3 +92,29 @@ def test_later_probes_of_a_silent_server_open_no_connection(sockets, addresses):
 
     assert [probe() for _ in range(5)] == [Contact.SILENT] * 5
     assert count_connections() == 0
+
+
+@pytest.mark.parametrize(
+    ("ports", "is_impossible"),
+    [
+        (["reacts", "closed", "closed"], True),
+        (["reacts", "reacts", "closed"], False),
+        (["frozen", "closed", "closed"], False),
+        (["closed", "closed", "closed"], False),
+    ],
+)
+def test_only_a_minority_that_reacts_shows_that_no_election_can_succeed(ports, is_impossible, sockets):
+    def address_of(state):
+        if state == "closed":
+            bound = sockets.enter_context(socket.socket())
+            bound.bind(("127.0.0.1", 0))
+            return bound.getsockname()
+        server = sockets.enter_context(ThreadingTCPServer(("127.0.0.1", 0), BaseRequestHandler))
+        if state == "reacts":
+            threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+            sockets.callback(server.shutdown)
+        return server.server_address
+
+    voters = [[address_of(state)] for state in ports]
+
+    wait_until(lambda: is_quorum_impossible(voters, expects_lost_hosts=False) is is_impossible)
