@@ -20,6 +20,7 @@ from balsad.balsadm.hosts.inspection import find_host, inspect_installation, rei
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.processes import process_questions
+from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
@@ -86,6 +87,17 @@ def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pyte
     plan()
 
     assert surveyed.call_count == 2
+
+
+def test_a_plan_reuses_its_readings_and_the_next_plan_sees_a_change(tmp_path: Path) -> None:
+    host = MemberHost(name="m1", data_dir=str(tmp_path))
+    with surveying_once():
+        before = read_records(host)
+        (tmp_path / "member").write_text("m1 is in no cluster now.")
+        assert read_records(host) == before
+
+    with surveying_once():
+        assert read_records(host) != before
 
 
 def member(member_id: int, peer_port: int, *, responds: bool) -> MemberStatus:

@@ -16,7 +16,6 @@ from balsad.balsadm.hosts.directories import persist
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.gate import Disruption
-from balsad.balsadm.operations.engine.publish_retry import skip_publish_retry
 from balsad.balsadm.operations.engine.same_keys import require_leader_revision
 from balsad.balsadm.survey.table.actions import Reset
 
@@ -28,7 +27,6 @@ def await_data(
     cluster: ClusterClient, host: MemberHost, member_id: int, require_alive: Callable[[], None] = lambda: None
 ) -> None:
     """Wait until the member has caught up, and beyond the usual limit while its files grow. Raises Problem."""
-    skip_publish_retry(cluster, host, member_id)
     largest = 0
     while True:
         try:

@@ -40,6 +40,7 @@ from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history, restart_for_logins
 from balsad.balsadm.operations.engine.member_exchange import add_member, promote_learner
+from balsad.balsadm.operations.engine.publish_retry import skip_publish_retry
 from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Removal, Step
 from balsad.balsadm.operations.engine.work_files import is_whole_archive
@@ -74,6 +75,7 @@ class ReplaceMember(Operation[MemberPlan]):
     KIND = "member"
     PLAN = MemberPlan
     GOAL = MemberGoal
+    _is_just_started = False
 
     @property
     def _host(self) -> HostWork:
@@ -239,10 +241,14 @@ class ReplaceMember(Operation[MemberPlan]):
         self._send_legacy_seed()
         self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
         supervisor_of(self.plan.host).start()
+        self._is_just_started = True
 
     def _await_data(self) -> None:
         """Wait until the new member has the data, and accepts logins."""
         plan = self.plan
+        if self._is_just_started:  # after an interruption, it may serve already
+            self._is_just_started = False
+            skip_publish_retry(self.cluster, plan.host, plan.new_id)
         await_data(self.cluster, plan.host, plan.new_id)
         if restart_for_logins(self.cluster, self.runtime.pass_gate, plan.host, plan.new_id):
             await_data(self.cluster, plan.host, plan.new_id)

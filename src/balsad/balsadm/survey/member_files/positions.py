@@ -21,6 +21,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+import threading
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -62,6 +63,8 @@ class _CacheKey(NamedTuple):
 
 _position_cache: Final[dict[_CacheKey, DataPosition]] = {}
 """A log is transferred again only if its files have changed. Damaged files are read each time."""
+_locks: Final[dict[tuple[str, str], threading.Lock]] = {}
+"""By ssh destination and data dir. Of two threads that ask for the same files, the second finds them in the cache."""
 
 
 @reusing_shells()
@@ -76,7 +79,8 @@ def read_positions(
 
     def read(host: MemberHost) -> DataPosition | None:
         try:
-            return _read_host(host, scratch, whole_log=whole_log)
+            with _locks.setdefault((host.ssh, host.data_dir), threading.Lock()):
+                return _read_host(host, scratch, whole_log=whole_log)
         except FilesInUse:
             if or_ask is None:
                 raise
@@ -130,7 +134,7 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
     if not is_intact:
         _require_permission(host)
     is_empty = not position.has_data and not position.db_reason and not position.has_log
-    if is_intact if fingerprint else is_empty:
+    if (is_intact and fingerprint) or (is_empty and not fingerprint):
         _position_cache[key] = position
     return position
 

@@ -52,4 +52,4 @@ run_start_command() {
     esac
 }
 
-restart_etcd() { stop_etcd; start_etcd; }
+restart_etcd() { stop_and_confirm; start_etcd; }

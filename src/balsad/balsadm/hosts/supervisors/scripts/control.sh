@@ -27,4 +27,4 @@ stop_and_confirm() {
     pid=''
     await_exit 'stop it manually'
 }
-restart_etcd() { stop_etcd; start_etcd; }
+restart_etcd() { stop_and_confirm; start_etcd; }

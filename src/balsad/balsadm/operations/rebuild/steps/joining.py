@@ -40,6 +40,7 @@ from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data
 from balsad.balsadm.operations.engine.member_exchange import add_member, find_at, promote_learner
+from balsad.balsadm.operations.engine.publish_retry import skip_publish_retry
 from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, StepState, facts_of
 from balsad.balsadm.operations.member_data.archives import write_empty_archive
@@ -109,6 +110,7 @@ class LaterMembers:
                 member_id = self._add_with_empty_data(host, listed)
             if not supervisor.pid():
                 supervisor.start()
+                skip_publish_retry(self._cluster, host, member_id)
             await_data(self._cluster, host, member_id, _StartWatch(host, first).require_alive)
         promote_learner(self._cluster, member_id, host.name)
 
