@@ -43,7 +43,7 @@ def skip_publish_retry(cluster: ClusterClient, host: MemberHost, member_id: int)
     supervisor, needs_restart = supervisor_of(host), False
     if supervisor.restarts_quickly:
         with suppress(Problem, RequestError):
-            needs_restart = _is_affected(host) and _waits_needlessly(cluster, host, member_id)
+            needs_restart = _waits_needlessly(cluster, host, member_id) and _is_affected(host)
     if needs_restart:
         cluster.disconnect()
         supervisor.restart()
