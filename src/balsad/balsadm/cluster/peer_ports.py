@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from enum import Enum, auto
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
@@ -16,40 +14,36 @@ VERSION_REQUEST: Final = b"GET /version HTTP/1.0\r\n\r\n"
 _TIMEOUT_S: Final = 0.5
 
 
-class _Port(Enum):
-    REACTS = auto()
-    REFUSES = auto()
-    UNREACHABLE = auto()
-    UNKNOWN = auto()
-
-
 def is_quorum_impossible(voters: Sequence[Sequence[Address]], *, expects_lost_hosts: bool) -> bool:
     """Whether too few voters run for a quorum, and those that run react at once. Each is given by its peer addresses.
 
     With `expects_lost_hosts`, a host that accepts no connection counts as lost.
     """
+    from concurrent.futures import ThreadPoolExecutor  # most commands never get here, and should start quickly
+
+    def is_down(addresses: Sequence[Address]) -> bool:
+        return bool(addresses) and all(_is_closed(address, expects_lost_hosts) for address in addresses)
+
     with ThreadPoolExecutor(max(1, len(voters))) as pool:
-        ports = list(pool.map(lambda addresses: set(map(_ask, addresses)), voters))
-    down = {_Port.REFUSES, _Port.UNREACHABLE} if expects_lost_hosts else {_Port.REFUSES}
-    running = [states for states in ports if not states or not states <= down]
-    return 0 < len(running) < quorum_of(len(voters)) and all(_Port.REACTS in states for states in running)
+        running = [addresses for addresses, down in zip(voters, pool.map(is_down, voters), strict=True) if not down]
+    return 0 < len(running) < quorum_of(len(voters)) and all(any(map(_reacts, addresses)) for addresses in running)
 
 
-def _ask(address: Address) -> _Port:
+def _is_closed(address: Address, expects_lost_hosts: bool) -> bool:
     try:
-        connection = socket.create_connection(address, _TIMEOUT_S)
+        socket.create_connection(address, _TIMEOUT_S).close()
     except ConnectionRefusedError:
-        return _Port.REFUSES
-    except (socket.gaierror, ValueError):
-        return _Port.UNKNOWN
-    except OSError:
-        return _Port.UNREACHABLE
-    with connection:
-        try:
+        return True
+    except (OSError, ValueError):
+        return expects_lost_hosts
+    return False
+
+
+def _reacts(address: Address) -> bool:
+    try:
+        with socket.create_connection(address, _TIMEOUT_S) as connection:
             connection.sendall(VERSION_REQUEST)
             connection.recv(1)
-        except TimeoutError:
-            return _Port.UNKNOWN
-        except OSError:  # a reset
-            pass
-    return _Port.REACTS
+    except (OSError, ValueError) as error:
+        return isinstance(error, ConnectionResetError)
+    return True
