@@ -3,7 +3,7 @@
 etcd serves once it has applied that request. If the leader applies it first and then makes the member's snapshot, the
 member never sees the entry, and waits for its timeout. A restart makes it publish again at once.
 
-The member is restarted only when its snapshot is durable, so it continues as after a power cut, and needs no second one.
+The member is restarted only when its snapshot is durable, so it continues as after a power cut.
 Whatever is unknown or cannot be read leaves it to its own retry.
 """
 
