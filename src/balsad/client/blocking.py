@@ -30,14 +30,14 @@ _process = os.getpid()
 
 _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 
-_GIVE_UP_S: Final = 0.25
+_CANCEL_WAIT_S: Final = 0.25
 """Time for a cancelled call to end."""
 _WAIT_S_MAX: Final = threading.TIMEOUT_MAX / 2
 """A lock refuses a timeout that ends after its clock's range."""
 _FAILURE_PAUSE_S: Final = 0.1
 
 
-def _note_fork() -> None:
+def _after_fork() -> None:
     global _process
     _process = os.getpid()
     for runner in _runners:
@@ -46,7 +46,7 @@ def _note_fork() -> None:
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork
-    os.register_at_fork(after_in_child=_note_fork)
+    os.register_at_fork(after_in_child=_after_fork)
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -55,14 +55,14 @@ P = ParamSpec("P")
 class _Job(Generic[T]):
     """A call that one thread waits for."""
 
-    __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_given_up", "_task", "error", "failure", "value")
+    __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_cancelled", "_task", "error", "failure", "value")
 
     def __init__(self, awaitable: Awaitable[T]) -> None:
         self._awaitable = awaitable
         self._ended = threading.Lock()
         self._ended.acquire()
         self._task: Task | None = None
-        self._has_begun = self._is_given_up = False
+        self._has_begun = self._is_cancelled = False
         self.value: T | None = None
         self.error: BaseException | None = None
         """What the call raised."""
@@ -76,7 +76,7 @@ class _Job(Generic[T]):
     async def _work(self, jobs: set[_Job[Any]]) -> None:
         self._has_begun = True
         try:
-            if self._is_given_up:
+            if self._is_cancelled:
                 _close(self._awaitable)
                 raise Cancelled
             self.value = await self._awaitable
@@ -96,13 +96,16 @@ class _Job(Generic[T]):
         self._ended.release()
 
     def cancel(self) -> None:
-        self._is_given_up = True
+        self._is_cancelled = True
         # A task that is cancelled before its first step never runs, and could not report that it has ended.
         if self._task is not None and self._has_begun:
             self._task.cancel()
 
     def wait(self, timeout: float | None = None) -> bool:
-        return self._ended.acquire(timeout=-1 if timeout is None or timeout > _WAIT_S_MAX else max(0.0, timeout))
+        """Block until the call has ended. Returns False after `timeout` seconds."""
+        if timeout is None or timeout > _WAIT_S_MAX:
+            return self._ended.acquire()
+        return self._ended.acquire(timeout=max(0.0, timeout))
 
 
 class Runner:
@@ -152,14 +155,14 @@ class Runner:
             raise
         try:
             # Another thread may have closed the client just before its loop received this call.
-            in_time = job.wait(2 * _GIVE_UP_S if self._closed else timeout)
+            in_time = job.wait(2 * _CANCEL_WAIT_S if self._closed else timeout)
         except BaseException:
             # An interrupt, such as Ctrl-C: the caller has stopped waiting.
             self._post(job.cancel)
             raise
         if not in_time:
             self._post(job.cancel)
-            if not job.wait(_GIVE_UP_S):
+            if not job.wait(_CANCEL_WAIT_S):
                 raise CallTimeoutError
         if job.failure is not None:
             raise job.failure
@@ -227,6 +230,7 @@ def _close(awaitable: Awaitable[Any]) -> None:
 
 
 def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
+    """The client's thread: run the loop until the future `stop` is done. An error of the loop fails all open calls."""
     last_logged_error = ""
     while not stop.done():
         try:
@@ -257,13 +261,14 @@ def _end_jobs(loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
         loop.catch_up()
     for job in list(jobs):
         job.cancel()
-    until = monotonic() + _GIVE_UP_S
+    until = monotonic() + _CANCEL_WAIT_S
     while jobs and monotonic() < until:
         loop.catch_up()
         time.sleep(0.001)
 
 
 def _end(loop: ThreadLoop, stop: Any, thread: threading.Thread, process: int) -> None:
+    """Stop the client's thread and wait for it, if it belongs to the current process."""
     if process == _process and thread.is_alive():
         loop.call_soon_threadsafe(wake, stop)
         # The garbage collector may run anywhere, also in the loop's thread.

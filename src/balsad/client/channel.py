@@ -260,7 +260,8 @@ class Channel:
             raise self._refusal(status, path, None)
         if self.lacks_token and not self.token and self.authenticate is not None and path != _AUTHENTICATE:
             await self._log_in(deadline)
-        waits_for_leader = not (repeatable or require_leader or path.startswith(LOCAL_SERVICES)) and self.holds_writes
+        is_write = not (repeatable or path.startswith(LOCAL_SERVICES))
+        waits_for_leader = is_write and not require_leader and self.holds_writes
         attempts: Attempts | None = None
         while True:
             wire = self.ready_wire() or await self._pick(deadline)
@@ -294,7 +295,7 @@ class Channel:
                 if deadline is not None and connection.bytes_received == received_before:
                     wire.doubt()
             attempts = attempts or Attempts()
-            await self._consider(attempts, reply, wire, path, deadline, repeatable, waits_for_leader)
+            await self._handle_failure(attempts, reply, wire, path, deadline, repeatable, waits_for_leader)
 
     async def stream(
         self,
@@ -317,7 +318,7 @@ class Channel:
 
     # ---- one attempt
 
-    async def _consider(
+    async def _handle_failure(
         self,
         attempts: Attempts,
         reply: Reply,
@@ -365,7 +366,8 @@ class Channel:
 
     async def _log_in_again(self, attempts: Attempts, status: Status, deadline: float | None) -> bool:
         """Whether the call may succeed with a new token or, with certificate authentication, on a plain retry."""
-        if self.authenticate is None and (self.token or status.text != OLD_USERS):
+        may_retry_without_login = not self.token and status.text == OLD_USERS
+        if self.authenticate is None and not may_retry_without_login:
             return False
         if attempts.logins >= _LOGINS_MAX:
             return False
@@ -469,16 +471,16 @@ class Channel:
 
     async def wire(self, deadline: float | None = None) -> Wire | None:
         """A connection that is ready, or None as soon as no endpoint can be reached. Raises RequestError."""
-        return await self._find(deadline, patient=False)
+        return await self._find(deadline, waits_out_backoff=False)
 
     async def _pick(self, deadline: float | None) -> Wire:
         """A connection that is ready, chosen round-robin."""
-        wire = await self._find(deadline, patient=True)
+        wire = await self._find(deadline, waits_out_backoff=True)
         assert wire is not None
         return wire
 
-    async def _find(self, deadline: float | None, *, patient: bool) -> Wire | None:
-        """Wait for a ready connection. Unless `patient`, return None while all endpoints are backing off."""
+    async def _find(self, deadline: float | None, *, waits_out_backoff: bool) -> Wire | None:
+        """Wait for a ready connection. Unless `waits_out_backoff`, return None while all endpoints are backing off."""
         self.start()
         while True:
             if self._closed:
@@ -488,7 +490,7 @@ class Channel:
             wire = self.ready_wire()
             if wire is not None:
                 return wire
-            if not patient and self.is_resting:
+            if not waits_out_backoff and self.is_resting:
                 return None
             if deadline is not None and self.loop.time() >= deadline:
                 raise self.timeout_error()

@@ -128,7 +128,9 @@ class Message:
             return NotImplemented
         for item in self.FIELDS:
             mine, theirs = getattr(self, item.name), getattr(other, item.name)
-            if (list(mine) != list(theirs)) if item.repeated else (mine != theirs):
+            if item.repeated:
+                mine, theirs = list(mine), list(theirs)
+            if mine != theirs:
                 return False
         return True
 

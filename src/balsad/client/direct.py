@@ -33,7 +33,7 @@ _FRESH_S: Final = 0.001
 """For this long after a response, the connection is assumed to be open."""
 
 
-_all: weakref.WeakSet[Direct] = weakref.WeakSet()
+_instances: weakref.WeakSet[Direct] = weakref.WeakSet()
 
 
 class Direct:
@@ -42,30 +42,30 @@ class Direct:
     def __init__(self, runner: Runner, inner: Client) -> None:
         self._runner = runner
         self._inner = inner
-        self._busy = threading.Lock()  # held by the one thread that calls on `_loop`
+        self._caller_lock = threading.Lock()  # held by the one thread that calls on `_loop`
         self._loop: ThreadLoop | None = None  # None while the direct path is closed
-        self._near = inner  # while it is open, the copy of `inner` that runs on `_loop`
+        self._direct_client = inner  # while it is open, the copy of `inner` that runs on `_loop`
         self._endpoints: object = None  # the list of links of `inner` at that time; a new list means new endpoints
         self._closed = False  # whether the client is closed
         self._calls = 0  # since `_counted_since`
         self._counted_since = 0.0
         self._used_at = 0.0
-        _all.add(self)
+        _instances.add(self)
 
     def forget(self) -> None:
         """Reset in a forked child: the connection is the parent's, and another thread may have been calling."""
-        self._busy = threading.Lock()
-        self._loop, self._near, self._calls = None, self._inner, 0
+        self._caller_lock = threading.Lock()
+        self._loop, self._direct_client, self._calls = None, self._inner, 0
 
     def run(self, method: Callable[..., Coroutine[Any, Any, T]], args: Any, options: Any, *, of_kv: bool = False) -> T:
         """Wait for a method of the asynchronous client, or of its `kv`."""
-        if self._closed or not self._runner.may_wait() or not self._busy.acquire(blocking=False):
+        if self._closed or not self._runner.may_wait() or not self._caller_lock.acquire(blocking=False):
             return self._runner.run(method(self._inner.kv if of_kv else self._inner, *args, **options))
         try:
             loop = self._ready_loop()
             if loop is not None:
-                near = self._near
-                response = loop.run(method(near.kv if of_kv else near, *args, **options))
+                client = self._direct_client
+                response = loop.run(method(client.kv if of_kv else client, *args, **options))
                 self._used_at = monotonic()
                 return response
         except (InvalidAuthTokenError, AuthOldRevisionError, UserEmptyError):
@@ -82,18 +82,18 @@ class Direct:
         finally:
             if self._closed:
                 self._drop()
-            self._busy.release()
+            self._caller_lock.release()
         return self._runner.run(method(self._inner.kv if of_kv else self._inner, *args, **options))
 
     def close(self) -> None:
         """Cancel a call in progress and close the connections."""
         self._closed = True
         loop = self._loop
-        if self._busy.acquire(blocking=False):
+        if self._caller_lock.acquire(blocking=False):
             self._drop()
-            self._busy.release()
+            self._caller_lock.release()
         elif loop is not None:
-            loop.call_soon_threadsafe(self._near.channel.close)
+            loop.call_soon_threadsafe(self._direct_client.channel.close)
 
     def __del__(self) -> None:
         # In a forked child the connection is the parent's.
@@ -113,7 +113,7 @@ class Direct:
             if now - self._used_at < _FRESH_S:
                 return loop
             loop.catch_up()
-            if self._near.channel.is_ready:
+            if self._direct_client.channel.is_ready:
                 return loop
         self._drop()
         return None
@@ -123,7 +123,7 @@ class Direct:
         self._loop = loop = ThreadLoop()
         self._endpoints = self._inner.channel.links
         channel = self._inner.channel.twin(loop)
-        self._near = Client(channel.endpoints, loop=loop, channel=channel)
+        self._direct_client = Client(channel.endpoints, loop=loop, channel=channel)
         try:
             if loop.run(channel.wire(loop.time() + _CONNECT_S)) is not None:
                 self._used_at = monotonic()
@@ -139,25 +139,25 @@ class Direct:
         loop, self._loop = self._loop, None
         if loop is not None:
             self._calls = 0
-            self._near.channel.close()
+            self._direct_client.channel.close()
             loop.end()
 
-    def _is_used(self) -> bool:
+    def _close_unless_used(self) -> bool:
         """Close the connection after an idle second, as no thread reads it then. Returns whether it is still open."""
-        if monotonic() - self._used_at > _IDLE_S and self._busy.acquire(blocking=False):
+        if monotonic() - self._used_at > _IDLE_S and self._caller_lock.acquire(blocking=False):
             self._drop()
-            self._busy.release()
+            self._caller_lock.release()
         return self._loop is not None
 
 
 def _close_if_idle(known: weakref.ref[Direct]) -> None:
     direct = known()
-    if direct is not None and direct._is_used():
+    if direct is not None and direct._close_unless_used():
         direct._runner.later(_IDLE_S, _close_if_idle, known)
 
 
 def _after_fork() -> None:
-    for direct in _all:
+    for direct in _instances:
         direct.forget()
 
 

@@ -37,13 +37,13 @@ class Election:
         self.header = ResponseHeader()
         self._session = session
         self._prefix = to_bytes(name) + b"/"
-        self._place: QueueEntry | None = None
+        self._entry: QueueEntry | None = None
         self._leads = False
 
     @property
     def is_leader(self) -> bool:
         """Whether this candidate is the leader, as far as this client knows."""
-        return self._leads and self._place is not None and self._place.is_kept
+        return self._leads and self._entry is not None and self._entry.is_kept
 
     @property
     def fence(self) -> Compare:
@@ -52,22 +52,22 @@ class Election:
 
     async def campaign(self, value: Key) -> None:
         """Wait until this candidate leads, with this value. Raises LeaseExpiredError as soon as the session is lost."""
-        place = self._place
-        if place is None:
-            place = self._place = QueueEntry(self._session, self._prefix)
-        self.key = place.key
+        entry = self._entry
+        if entry is None:
+            entry = self._entry = QueueEntry(self._session, self._prefix)
+        self.key = entry.key
         try:
-            await place.join(value)
-            self.revision, header = place.revision, place.header
-            if place.value != to_bytes(value):
+            await entry.join(value)
+            self.revision, header = entry.revision, entry.header
+            if entry.value != to_bytes(value):
                 await self.proclaim(value)
-            await place.wait()
+            await entry.wait()
         except BaseException:
-            self.key, self._place, self._leads = b"", None, False
-            await place.leave_quietly()
+            self.key, self._entry, self._leads = b"", None, False
+            await entry.leave_quietly()
             raise
         self._leads = True
-        place.watch_own_key()
+        entry.watch_own_key()
         self.header = header
 
     async def wait_lost(self, *, timeout: float | None = None) -> None:
@@ -75,8 +75,8 @@ class Election:
 
         Raises CallTimeoutError if it is still the leader after `timeout` seconds.
         """
-        if self._leads and self._place is not None:
-            await self._place.wait_lost(timeout)
+        if self._leads and self._entry is not None:
+            await self._entry.wait_lost(timeout)
 
     async def proclaim(self, value: Key) -> None:
         """Change the leader's value. Raises NotLeaderInElectionError."""
@@ -93,11 +93,11 @@ class Election:
 
     async def resign(self) -> None:
         """Give up the leadership or candidacy. If no server responds, the session retries in the background."""
-        place, self._place, self._leads = self._place, None, False
-        if place is not None:
+        entry, self._entry, self._leads = self._entry, None, False
+        if entry is not None:
             self.key = b""
-            await place.leave()
-            self.header = place.header
+            await entry.leave()
+            self.header = entry.header
         elif self.key:
             key, self.key = self.key, b""
             response = await self._session.client.kv.txn(
@@ -127,8 +127,8 @@ async def observe(
 ) -> AsyncGenerator[RangeResponse, None]:
     """Every leader of the election `name`, and every value one proclaims, from the present or `prefetched` one on."""
     prefix = to_bytes(name) + b"/"
-    last_yielded = b"", 0
-    resigned_at = 0
+    last_yielded = b"", 0  # key and mod revision
+    resigned_at = 0  # the revision that deleted the last leader's key; 0 reads the present leader instead
     while True:
         revision, resigned_at = resigned_at, 0
         try:

@@ -22,8 +22,8 @@ ENUM: Final = INT64
 
 _MASK: Final = (1 << 64) - 1
 _NEGATIVE: Final = 1 << 63
-_LONG_BYTES: Final = 9
-_LONG_MAX: Final = 256
+_LONG_VARINT_BYTES_MIN: Final = 9
+_LONG_VARINTS_CACHED_MAX: Final = 256
 HEADER: Final = "_header"
 """The attribute with the undecoded `header` of a response; see `Field.is_bytes`."""
 _new: Final = object.__new__
@@ -259,7 +259,7 @@ def _scalar(code: int, number: int) -> object:
     return number - (1 << 64) if code == INT64 and number >> 63 else number
 
 
-_long: dict[bytes, tuple[int, int]] = {}
+_long_varints: dict[bytes, tuple[int, int]] = {}
 """Cache of varints of nine bytes or more, with their sizes: every response contains the cluster and member IDs."""
 
 
@@ -277,7 +277,7 @@ def _read_uvarint(data: bytes, pos: int) -> tuple[int, int]:
     if fourth < 128:
         return first & 127 | (second & 127) << 7 | (third & 127) << 14 | fourth << 21, pos + 4
     head = data[pos : pos + 10]
-    known = _long.get(head)
+    known = _long_varints.get(head)
     if known is not None:
         return known[0], pos + known[1]
     start = pos
@@ -288,10 +288,10 @@ def _read_uvarint(data: bytes, pos: int) -> tuple[int, int]:
         value |= (byte & 127) << shift
         if byte < 128:
             value &= _MASK
-            if pos - start >= _LONG_BYTES:
-                if len(_long) >= _LONG_MAX:
-                    _long.clear()
-                _long[head] = value, pos - start
+            if pos - start >= _LONG_VARINT_BYTES_MIN:
+                if len(_long_varints) >= _LONG_VARINTS_CACHED_MAX:
+                    _long_varints.clear()
+                _long_varints[head] = value, pos - start
             return value, pos
         shift += 7
         if shift > 63:
@@ -299,6 +299,7 @@ def _read_uvarint(data: bytes, pos: int) -> tuple[int, int]:
 
 
 def _skip(data: bytes, pos: int, tag: int) -> int:
+    """The offset after an unknown field's value. Wire types: 0 varint, 1 fixed64, 2 length-delimited, 5 fixed32."""
     kind = tag & 7
     if kind == 0:
         return _read_uvarint(data, pos)[1]

@@ -78,8 +78,10 @@ def _with_reason(text: str, reason: str) -> str:
 
 def words_of(error: BaseException) -> str:
     """The text of an error; for an OS error, the operating system's text."""
-    number = error.errno if isinstance(error, OSError) and not hasattr(error, "library") else None
-    return os.strerror(number).lower() if number is not None and number > 0 else str(error) or type(error).__name__
+    is_tls_error = hasattr(error, "library")  # its `errno` is OpenSSL's, not the operating system's
+    if isinstance(error, OSError) and not is_tls_error and error.errno is not None and error.errno > 0:
+        return os.strerror(error.errno).lower()
+    return str(error) or type(error).__name__
 
 
 @cache

@@ -21,15 +21,15 @@ UNAUTHENTICATED: Final = 16
 DEADLINE_TEXT: Final = "context deadline exceeded"
 """The client's error text for a call that timed out."""
 
-_UNITS: Final = ((1, "m"), (1000, "S"), (60_000, "M"), (3_600_000, "H"))
+_TIMEOUT_UNITS_MS: Final = ((1, "m"), (1000, "S"), (60_000, "M"), (3_600_000, "H"))
 _TIMEOUT_END: Final = 100_000_000
 _PERCENT: Final = 0x25
 
 
 def timeout_text(milliseconds: int) -> str:
     """A value of grpc-timeout, in the finest unit that needs 8 digits at most: 1500 -> 1500m, two days -> 172800S."""
-    for size, unit in _UNITS:
-        count = -(-milliseconds // size)
+    for size, unit in _TIMEOUT_UNITS_MS:
+        count = -(-milliseconds // size)  # rounded up
         if count < _TIMEOUT_END:
             return f"{max(1, count)}{unit}"
     return f"{_TIMEOUT_END - 1}H"

@@ -62,12 +62,15 @@ def to_bytes(text: Key) -> bytes:
 def prefix_end(prefix: bytes) -> bytes:
     """The first key after all keys with this prefix: `a` ends at `b`, a prefix of 0xff alone at OPEN_END."""
     stripped = prefix.rstrip(b"\xff")
-    return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else OPEN_END
+    if not stripped:
+        return OPEN_END
+    return stripped[:-1] + bytes((stripped[-1] + 1,))
 
 
 def key_range(key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False) -> tuple[bytes, bytes]:
     """Key and range end for the wire."""
-    first, end = to_bytes(key), b"" if range_end is None else to_bytes(range_end)
+    first = to_bytes(key)
+    end = b"" if range_end is None else to_bytes(range_end)
     if prefix or from_key:
         if not first:
             return OPEN_END, OPEN_END

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 _TICK_S: Final = 0.5
 _RECONNECT_WAIT_S: Final = 0.5
-_PATIENCE_S: Final = 1.0
+_FAILOVER_AFTER_S: Final = 1.0
 """A renewal without a response for this long is sent to another member, if there is one."""
 _RESPONSES_MAX: Final = 16
 
@@ -193,9 +193,11 @@ class Leases:
                 stream.send(LeaseKeepAliveRequest(ID=lease_id))
                 response = await stream.receive(LeaseKeepAliveResponse)
             except RequestError as error:
-                learner_refusals += isinstance(error, NotSupportedForLearnerError)
-                is_final = isinstance(error, NoLeaderError) or learner_refusals >= max(1, len(self._channel.links))
-                if is_final or getattr(error, "status", error.code) not in (Code.UNAVAILABLE, Code.INTERNAL):
+                if isinstance(error, NotSupportedForLearnerError):
+                    learner_refusals += 1
+                has_only_learners = learner_refusals >= max(1, len(self._channel.links))
+                is_transient = getattr(error, "status", error.code) in (Code.UNAVAILABLE, Code.INTERNAL)
+                if isinstance(error, NoLeaderError) or has_only_learners or not is_transient:
                     raise
                 await sleep(self._channel.loop, _RECONNECT_WAIT_S)
                 continue
@@ -296,6 +298,7 @@ class Leases:
                 stream.cancel()
 
     async def _tick(self) -> None:
+        """At each tick, end the expired leases, leave a member that does not respond, and renew the due leases."""
         while True:
             await sleep(self._channel.loop, _TICK_S)
             now = self._channel.loop.time()
@@ -310,7 +313,8 @@ class Leases:
                 stream.cancel()
                 return
             asked_at = min((kept._asked_at for kept in due if kept._asked_at is not None), default=now)
-            if stream is not None and now - asked_at > _PATIENCE_S and self._channel.leave(stream):
+            is_response_overdue = now - asked_at > _FAILOVER_AFTER_S
+            if stream is not None and is_response_overdue and self._channel.leave(stream):
                 stream.cancel()
             for kept in due:
                 self._renew_if_due(kept, now)

@@ -123,7 +123,8 @@ class Link:
                 self._secure = not self._secure
                 self._may_switch = False
                 continue
-            wait = min(_BACKOFF_BASE_S * _BACKOFF_FACTOR**failures, self._backoff_max_s) * (0.8 + 0.4 * self._random())
+            jitter = 0.8 + 0.4 * self._random()  # 20% either way
+            wait = min(_BACKOFF_BASE_S * _BACKOFF_FACTOR**failures, self._backoff_max_s) * jitter
             failures += 1
             self.is_resting = True
             self._on_change(self)
@@ -159,9 +160,8 @@ class Link:
         is_dns_name = bool(host) and ":" not in host and not host[-1].isdigit()
         if is_dns_name and self.endpoint.port:
             look_up = partial(self._loop.getaddrinfo, host, self.endpoint.port, type=socket.SOCK_STREAM)
-            hosts = list(
-                dict.fromkeys(str(address[4][0]) for address in await self._within(_CONNECT_TIMEOUT_S, look_up))
-            )
+            resolved = await self._within(_CONNECT_TIMEOUT_S, look_up)
+            hosts = list(dict.fromkeys(str(socket_address[0]) for *_, socket_address in resolved))
         error: Exception = OSError(f"no address for {host!r}")
         for candidate in hosts:
             try:

@@ -11,7 +11,7 @@ from balsad.client.errors import LeaseExpiredError
 from balsad.client.kv import Key, compare, to_bytes
 from balsad.client.lock_queue import QueueEntry
 from balsad.client.messages import Compare, ResponseHeader
-from balsad.client.session import HURRY_S, is_calm
+from balsad.client.session import QUICK_RELEASE_TIMEOUT_S, is_interrupt
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -38,12 +38,12 @@ class Lock:
         self.header = ResponseHeader()
         self._session = session
         self._prefix = to_bytes(name) + b"/"
-        self._place: QueueEntry | None = None
+        self._entry: QueueEntry | None = None
 
     @property
     def is_held(self) -> bool:
         """Whether the lock is held, as far as this client knows."""
-        return self._place is not None and self._place.is_kept
+        return self._entry is not None and self._entry.is_kept
 
     @property
     def fence(self) -> Compare:
@@ -55,19 +55,20 @@ class Lock:
 
         Raises LeaseExpiredError when the session is lost meanwhile, CallTimeoutError when no server responds.
         """
-        place = QueueEntry(self._session, self._prefix)
+        entry = QueueEntry(self._session, self._prefix)
         try:
-            first = await place.join()
-            if first is None or first.create_revision != place.revision:
-                if not blocking and await place.is_waiting():
-                    await place.leave()
+            first = await entry.join()
+            is_first = first is not None and first.create_revision == entry.revision
+            if not is_first:
+                if not blocking and await entry.is_waiting():
+                    await entry.leave()
                     return False
-                await place.wait()
+                await entry.wait()
         except BaseException:
-            await place.leave_quietly()
+            await entry.leave_quietly()
             raise
-        place.watch_own_key()
-        self._place, self.key, self.revision, self.header = place, place.key, place.revision, place.header
+        entry.watch_own_key()
+        self._entry, self.key, self.revision, self.header = entry, entry.key, entry.revision, entry.header
         return True
 
     async def wait_lost(self, *, timeout: float | None = None) -> None:
@@ -75,8 +76,8 @@ class Lock:
 
         Raises CallTimeoutError if it is still held after `timeout` seconds.
         """
-        if self._place is not None:
-            await self._place.wait_lost(timeout)
+        if self._entry is not None:
+            await self._entry.wait_lost(timeout)
 
     async def release(self) -> None:
         """Release the lock. If no server responds, the session retries in the background."""
@@ -84,18 +85,18 @@ class Lock:
 
     async def _release(self, within_s: float | None) -> bool:
         """Release the lock. Returns whether it was held until now."""
-        place, self._place = self._place, None
+        entry, self._entry = self._entry, None
         self.key, self.revision = b"\0", -1
-        return place is not None and await place.leave(within_s=within_s)
+        return entry is not None and await entry.leave(within_s=within_s)
 
     async def __aenter__(self) -> Lock:
         await self.acquire()
         return self
 
     async def __aexit__(self, _kind: object = None, error: object = None, _trace: object = None) -> None:
-        was_released = self._place is None
+        was_released = self._entry is None
         try:
-            was_held = await self._release(None if is_calm(error) else HURRY_S)
+            was_held = await self._release(QUICK_RELEASE_TIMEOUT_S if is_interrupt(error) else None)
         except RequestError:
             if error is None:
                 raise

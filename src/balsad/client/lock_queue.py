@@ -29,7 +29,7 @@ from balsad.client.messages import (
     TxnResponse,
     WatchCreateRequest,
 )
-from balsad.client.session import HURRY_S
+from balsad.client.session import QUICK_RELEASE_TIMEOUT_S
 from balsad.errors import LeaseNotFoundError, RequestError
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from balsad.client.session import Session
 
 _FOREVER: Final = float("inf")
-_PLACE_LETTERS: Final = b"0123456789abcdef-"
+_KEY_CHARACTERS: Final = b"0123456789abcdef-"
 """The characters of a queue key after its prefix."""
 _PAUSE_S: Final = 0.2
 """The delay between attempts while no server responds."""
@@ -67,7 +67,7 @@ class QueueEntry:
         """Requests to create the key that got no response and may still be applied, for example by a server that
         resumes.
         """
-        self._guard: Any = None
+        self._deletion_watch: Any = None
         """The task that watches the key for its deletion, or the timer that starts that task."""
         self._has_left = False
         self._waiters: set[Any] = set()
@@ -95,7 +95,8 @@ class QueueEntry:
                     raise
                 raise LeaseExpiredError from None
             except RequestError as error:
-                if not is_passing(error) or (isinstance(error, CallTimeoutError) and not error.was_sent):
+                was_never_sent = isinstance(error, CallTimeoutError) and not error.was_sent
+                if not is_passing(error) or was_never_sent:
                     self._in_flight -= 1
                 session.check()
                 if session.is_borrowed or not is_passing(error) or isinstance(error, CallTimeoutError):
@@ -119,6 +120,7 @@ class QueueEntry:
         )
 
     def _joined(self, response: TxnResponse) -> KeyValue | None:
+        """Record the response of `_create`, and return the oldest key of the queue."""
         self.header = response.header
         self.revision = response.header.revision
         self.is_gone = False
@@ -186,11 +188,11 @@ class QueueEntry:
 
     def watch_own_key(self) -> None:
         """Watch the key, so that `is_kept` is correct even if another client deletes it."""
-        if self._guard is not None:
-            self._guard.cancel()
-            self._guard = None
+        if self._deletion_watch is not None:
+            self._deletion_watch.cancel()
+            self._deletion_watch = None
         if not self._session.is_borrowed:
-            self._guard = self._session.client.loop.call_later(_WATCHED_AFTER_S, self._watch)
+            self._deletion_watch = self._session.client.loop.call_later(_WATCHED_AFTER_S, self._watch)
 
     def _watch(self) -> None:
         async def watch() -> None:
@@ -198,13 +200,13 @@ class QueueEntry:
             self.is_gone = True
             self._wake_waiters()
 
-        self._guard = self._session.client.loop.create_task(watch())
+        self._deletion_watch = self._session.client.loop.create_task(watch())
 
     async def wait_lost(self, timeout: float | None) -> None:
         """Wait until the key is deleted, its session expires, or `leave` is called. Raises CallTimeoutError."""
         session, loop = self._session, self._session.client.loop
         deadline = loop.time() + (_FOREVER if timeout is None else timeout)
-        if self._guard is None and not self._has_left:
+        if self._deletion_watch is None and not self._has_left:
             self._watch()
         while self.is_kept and not self._has_left:
             left_s = deadline - loop.time()
@@ -242,9 +244,9 @@ class QueueEntry:
         """
         self._has_left = True
         self._wake_waiters()
-        if self._guard is not None:
-            self._guard.cancel()
-            self._guard = None
+        if self._deletion_watch is not None:
+            self._deletion_watch.cancel()
+            self._deletion_watch = None
         session = self._session
         if session.is_borrowed:
             return await self._delete(None)
@@ -252,7 +254,7 @@ class QueueEntry:
             return False
         is_deleted_for_good = has_existed = False
         try:
-            has_existed = await self._delete(session.patience if within_s is None else within_s)
+            has_existed = await self._delete(session.release_timeout_s if within_s is None else within_s)
             is_deleted_for_good = not self._in_flight
         except RequestError as error:
             if not is_passing(error):
@@ -260,13 +262,13 @@ class QueueEntry:
             return not session.expired
         finally:
             if not is_deleted_for_good:
-                session.go_on(self._retry_delete())
+                session.run_in_background(self._retry_delete())
         return has_existed and not self.is_gone
 
     async def leave_quietly(self) -> None:
         """Like `leave`, but with a short timeout and without raising: the caller is handling another error."""
         try:
-            await self.leave(within_s=HURRY_S)
+            await self.leave(within_s=QUICK_RELEASE_TIMEOUT_S)
         except RequestError:
             pass
 
@@ -311,6 +313,11 @@ def is_queued(client: Client, prefix: bytes, kv: KeyValue) -> bool:
     return client._queues_like_etcd or _is_own_key(prefix, kv)
 
 
+def _has_entry_name(prefix: bytes, key: bytes) -> bool:
+    """Whether the key, after the prefix, has only characters that `Session.next_name` uses."""
+    return not key[len(prefix) :].strip(_KEY_CHARACTERS)
+
+
 def _is_own_key(prefix: bytes, kv: KeyValue) -> bool:
     return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
 
@@ -331,7 +338,7 @@ async def _skip_others(client: Client, request: RangeRequest, timeout: float | N
     request.limit, request.keys_only = 0, True
     response = await kv.do(request, timeout=timeout)
     # Since 3.7 etcd does not return the lease without the value. Few names look like queue entries.
-    names = [candidate.key for candidate in response.kvs if not candidate.key[len(request.key) :].strip(_PLACE_LETTERS)]
+    names = [candidate.key for candidate in response.kvs if _has_entry_name(request.key, candidate.key)]
     for name in names:
         candidate = await kv.get(name, revision=request.revision, timeout=timeout)
         if candidate.kvs and is_queued(client, request.key, candidate.kvs[0]):
@@ -342,7 +349,7 @@ async def _skip_others(client: Client, request: RangeRequest, timeout: float | N
 
 async def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
     """Wait until a key that existed at `revision` is deleted."""
-    while not await _event(client, key, revision, WatchCreateRequest.NOPUT):
+    while not await _wait_for_event(client, key, revision, WatchCreateRequest.NOPUT):
         try:
             response = await client.kv.get(key, keys_only=True, timeout=_FOREVER)
         except ClientClosedError:
@@ -356,10 +363,10 @@ async def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
 
 async def _wait_for_creation(client: Client, key: bytes, revision: int) -> None:
     """Wait until a key that did not exist at `revision` is created, or may have been."""
-    await _event(client, key, revision, WatchCreateRequest.NODELETE)
+    await _wait_for_event(client, key, revision, WatchCreateRequest.NODELETE)
 
 
-async def _event(client: Client, key: bytes, revision: int, unwanted: int) -> bool:
+async def _wait_for_event(client: Client, key: bytes, revision: int, unwanted: int) -> bool:
     """Wait for an event after `revision`; False if events may have been missed."""
     watcher = client.watch.watch(key, revision=revision + 1, filters=[unwanted])
     try:

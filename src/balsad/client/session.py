@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from balsad.client.lease import KeepAlive
 
 TTL_S_DEFAULT: Final = 60
-_PATIENCE_S: Final = 5.0
+_RELEASE_TIMEOUT_S_DEFAULT: Final = 5.0
 """The timeout for releasing a lock or lease, if the client has none."""
-HURRY_S: Final = 0.2
+QUICK_RELEASE_TIMEOUT_S: Final = 0.2
 """The same after an interrupt or a cancellation, which must not wait for a server."""
 
 
@@ -34,14 +34,14 @@ class Session:
         self.lease_id = 0
         """If the lease was granted and is renewed elsewhere, the session only uses it."""
         self._kept: KeepAlive | None = None
-        self._names = 0
+        self._names_issued = 0
         self._tasks: set[Any] = set()
 
     async def open(self) -> Session:
         """Grant the lease and keep it alive."""
         self._kept = await self.client.lease.grant_kept(self.ttl_s)
         self.lease_id = self._kept.id
-        self._names = 0
+        self._names_issued = 0
         return self
 
     @property
@@ -59,7 +59,7 @@ class Session:
 
         Raises LeaseExpiredError if the lease was lost before.
         """
-        await self._close(self.patience)
+        await self._close(self.release_timeout_s)
 
     async def _close(self, within_s: float) -> None:
         was_lost = self.expired
@@ -67,8 +67,9 @@ class Session:
             if self._kept.is_foreign:
                 return
             self._kept.stop()
+        timeout_s = QUICK_RELEASE_TIMEOUT_S if was_lost else within_s
         try:
-            await self.client.lease.revoke(self.lease_id, timeout=HURRY_S if was_lost else within_s, retry=True)
+            await self.client.lease.revoke(self.lease_id, timeout=timeout_s, retry=True)
         except LeaseNotFoundError:
             was_lost = True
         except RequestError:
@@ -83,7 +84,7 @@ class Session:
 
     async def close_quickly(self) -> None:
         """Like `close`, but without waiting for a slow server."""
-        await self._close(HURRY_S)
+        await self._close(QUICK_RELEASE_TIMEOUT_S)
 
     def abandon(self) -> None:
         """Stop renewing the lease and let it expire."""
@@ -94,7 +95,8 @@ class Session:
         return await self.open()
 
     async def __aexit__(self, _kind: object = None, error: object = None, _trace: object = None) -> None:
-        await end_block(self._close(self.patience if is_calm(error) else HURRY_S), error)
+        timeout_s = QUICK_RELEASE_TIMEOUT_S if is_interrupt(error) else self.release_timeout_s
+        await end_block(self._close(timeout_s), error)
 
     # ---- for locks and elections
 
@@ -104,16 +106,18 @@ class Session:
         return self._kept is None
 
     @property
-    def patience(self) -> float:
+    def release_timeout_s(self) -> float:
         """The timeout for releasing a lock or revoking the lease."""
         timeout = self.client.channel.timeout_s
-        return min(_PATIENCE_S if timeout is None else timeout, float(self.ttl_s))
+        return min(_RELEASE_TIMEOUT_S_DEFAULT if timeout is None else timeout, float(self.ttl_s))
 
     def next_name(self) -> bytes:
         """A key name that is unique within this session; the first is the one that Go's clients use."""
-        number, self._names = self._names, self._names + 1
+        number, self._names_issued = self._names_issued, self._names_issued + 1
         lease_id = lease_of(self)
-        name = b"%x" % (lease_id if self.client._queues_like_etcd else lease_id & (1 << 64) - 1)
+        if not self.client._queues_like_etcd:
+            lease_id &= (1 << 64) - 1  # unsigned, so that the name has no minus sign
+        name = b"%x" % lease_id
         return b"%b-%d" % (name, number) if number else name
 
     def check(self) -> None:
@@ -129,18 +133,19 @@ class Session:
         if self._kept is None:
             return None
         now = self.client.loop.time()
-        return max(0.0, min(self._kept.ends_at - now, most_s, float("inf") if deadline is None else deadline - now))
+        until_deadline_s = float("inf") if deadline is None else deadline - now
+        return max(0.0, min(self._kept.ends_at - now, most_s, until_deadline_s))
 
-    def go_on(self, work: Coroutine[Any, Any, None]) -> None:
+    def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` in the background for as long as the session is open."""
         task = self.client.loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
 
-def is_calm(error: object) -> bool:
-    """Whether a block ended by itself or by an error, not by an interrupt or a cancellation."""
-    return error is None or isinstance(error, Exception)
+def is_interrupt(error: object) -> bool:
+    """Whether the `error` that ended a `with` block is an interrupt or a cancellation, not an ordinary exception."""
+    return error is not None and not isinstance(error, Exception)
 
 
 def lease_of(session: Session) -> int:

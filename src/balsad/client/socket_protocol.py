@@ -171,7 +171,8 @@ class Wire:
     def _close_transport(self) -> None:
         # A TLS transport of asyncio that is closed twice raises in `abort`. Only asyncio's have `is_closing`.
         is_closing = getattr(self.transport, "is_closing", None)
-        if self.transport is not None and not (is_closing is not None and is_closing()):
+        is_already_closing = is_closing is not None and is_closing()
+        if self.transport is not None and not is_already_closing:
             self._is_closing = True
             self.transport.close()
             self._is_closing = False

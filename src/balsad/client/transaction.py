@@ -113,10 +113,16 @@ async def transact(kv: KV, function: Callable[[Keys], T], *, timeout: float | No
         if txn_response.succeeded:
             return result
         revision = txn_response.header.revision
-        responses = [reread.response_range for reread in txn_response.responses]
-        read = {
-            key: reread.kvs[0] if reread and reread.kvs else None for key, reread in zip(read, responses, strict=True)
-        }
+        read = _current_values(list(read), txn_response)
+
+
+def _current_values(keys: list[bytes], conflict: TxnResponse) -> dict[bytes, KeyValue | None]:
+    """What the failure branch of `_write` has read for each key; None for a key that does not exist."""
+    values: dict[bytes, KeyValue | None] = {}
+    for key, operation in zip(keys, conflict.responses, strict=True):
+        response = operation.response_range
+        values[key] = response.kvs[0] if response and response.kvs else None
+    return values
 
 
 async def _write(kv: KV, keys: Keys, timeout: float | None) -> TxnResponse:

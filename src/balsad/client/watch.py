@@ -127,7 +127,7 @@ async def _resume(channel: Channel, canceled: Watcher) -> Watcher:
 async def wait_readable(kv: KV, key: bytes) -> bool:
     """Wait within the client's timeout until the cluster serves reads, before a read that may take any time.
 
-    Returns False after any error but CallTimeoutError: the iteration raises that one.
+    Raises CallTimeoutError. Returns False after any other error, which the caller's later read will raise.
     """
     try:
         await kv.get(key, count_only=True)

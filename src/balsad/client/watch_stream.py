@@ -181,7 +181,7 @@ class WatchState:
             self._responses.append((response or WatchResponse(canceled=True), 0))
             self._end()
 
-    def _take(self, response: WatchResponse, size: int) -> bool:
+    def _enqueue(self, response: WatchResponse, size: int) -> bool:
         """Queue a response; False when the queue is full and the watcher must be parked."""
         events: Sequence[Event] = response.events
         if response.fragment:
@@ -337,9 +337,11 @@ class WatchStream:
             self._learners += 1
             return self._learners < len(self._channel.links)
         # Each stream begins with a new token.
-        return is_passing(error) or getattr(error, "status", error.code) == Code.INTERNAL or self._lacks_login(error)
+        return (
+            is_passing(error) or getattr(error, "status", error.code) == Code.INTERNAL or self._needs_new_token(error)
+        )
 
-    def _lacks_login(self, error: RequestError) -> bool:
+    def _needs_new_token(self, error: RequestError) -> bool:
         """Whether the token caused the error: it expired while the stream was open, or predates a change of users.
 
         Older members report this as a permission error, too.
@@ -350,22 +352,15 @@ class WatchStream:
         if not isinstance(error, InvalidAuthTokenError):
             self._channel.token_at = -1.0
         is_old = self._channel.loop.time() - self._opened_at > _TOKEN_MIN_S
-        return isinstance(error, InvalidAuthTokenError | AuthOldRevisionError | UserEmptyError) or (
-            is_old and isinstance(error, PermissionDeniedError)
-        )
+        if isinstance(error, PermissionDeniedError):
+            return is_old
+        return isinstance(error, InvalidAuthTokenError | AuthOldRevisionError | UserEmptyError)
 
     async def _serve_stream(self) -> None:
         """Open the stream, create every watcher, and deliver events until it fails. Raises RequestError."""
         call = await self._channel.stream(_PATH, require_leader=self._require_leader)
         self._opened_at, self._is_token_old = self._channel.loop.time(), False
-        self._queued.extendleft(reversed([*self._watchers.values(), *([] if self._asked is None else [self._asked])]))
-        for watcher in self._watchers.values():
-            watcher.id = _NO_ID
-            watcher._fragments = []
-        self._watchers = {}
-        self._asked = None
-        self._canceling = set()
-        self._queued = deque(watcher for watcher in self._queued if not watcher._ended)
+        self._requeue_watchers()
         self._call = call
         try:
             self._send_next()
@@ -380,6 +375,16 @@ class WatchStream:
         finally:
             self._call = None
             call.cancel()
+
+    def _requeue_watchers(self) -> None:
+        """Forget the previous stream, and queue every watcher that has not ended to be created again."""
+        self._queued = deque(watcher for watcher in self._all() if not watcher._ended)
+        for watcher in self._watchers.values():
+            watcher.id = _NO_ID
+            watcher._fragments = []
+        self._watchers = {}
+        self._asked = None
+        self._canceling = set()
 
     async def _verify_history(self, watcher: WatchState, header: ResponseHeader) -> None:
         """End a watcher that would resume on another history. Raises RequestError if the check must be repeated."""
@@ -415,7 +420,7 @@ class WatchStream:
             self._cancel_id(response.watch_id)
 
     def _deliver(self, watcher: WatchState, response: WatchResponse, size: int) -> None:
-        if not watcher._take(response, size):
+        if not watcher._enqueue(response, size):
             self._cancel_id(watcher.id)
             self._watchers.pop(watcher.id, None)
             watcher.id = _NO_ID
@@ -424,9 +429,10 @@ class WatchStream:
     def _on_created(self, response: WatchResponse) -> None:
         watcher, self._asked = self._asked, None
         if watcher is not None:
-            if response.watch_id == _NO_ID or (response.canceled and response.cancel_reason):
+            is_refused = response.watch_id == _NO_ID or (response.canceled and response.cancel_reason)
+            if is_refused:
                 error = error_of_reason(response.cancel_reason)
-                if self._lacks_login(error):
+                if self._needs_new_token(error):
                     # The next stream creates this watcher first.
                     self._is_token_old, self._asked = True, watcher
                     if not watcher._next_revision and response.header.revision:
