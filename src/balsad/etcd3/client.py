@@ -183,7 +183,7 @@ class Etcd3Client:
     def get(self, key: Key, **options: Any) -> tuple[bytes, KVMetadata] | tuple[None, None]:
         """The value of a key and its metadata; `(None, None)` if it does not exist."""
         response = self.get_response(key, **options)
-        return _pairs(response)[0] if response.kvs else (None, None)
+        return _values_with_metadata(response)[0] if response.kvs else (None, None)
 
     def get_prefix_response(self, key_prefix: Key, **options: Any) -> m.RangeResponse:
         if "key" in options or "range_end" in options:
@@ -194,7 +194,7 @@ class Etcd3Client:
 
     def get_prefix(self, key_prefix: Key, **options: Any) -> Iterator[tuple[bytes, KVMetadata]]:
         """Values and metadata of all keys with the prefix."""
-        return iter(_pairs(self.get_prefix_response(key_prefix, **options)))
+        return iter(_values_with_metadata(self.get_prefix_response(key_prefix, **options)))
 
     def get_range_response(
         self, range_start: Key, range_end: Key, sort_order: str | None = None, sort_target: str = "key", **options: Any
@@ -204,7 +204,7 @@ class Etcd3Client:
 
     def get_range(self, range_start: Key, range_end: Key, **options: Any) -> Iterator[tuple[bytes, KVMetadata]]:
         """Values and metadata of all keys from `range_start` up to, but not including, `range_end`."""
-        return iter(_pairs(self.get_range_response(range_start, range_end, **options)))
+        return iter(_values_with_metadata(self.get_range_response(range_start, range_end, **options)))
 
     def get_all_response(
         self, sort_order: str | None = None, sort_target: str = "key", keys_only: bool = False, **options: Any
@@ -213,7 +213,7 @@ class Etcd3Client:
 
     def get_all(self, **options: Any) -> Iterator[tuple[bytes, KVMetadata]]:
         """Values and metadata of all keys."""
-        return iter(_pairs(self.get_all_response(**options)))
+        return iter(_values_with_metadata(self.get_all_response(**options)))
 
     # ---- writing
 
@@ -286,7 +286,7 @@ class Etcd3Client:
         with translating():
             response = self.kvstub.Txn(self._txn_request(compare, success, failure), self.timeout)
         results = [
-            _pairs(part.response_range, response.header) if part.response_range else Answer(part)
+            _values_with_metadata(part.response_range, response.header) if part.response_range else Answer(part)
             for part in response.responses
         ]
         return bool(response.succeeded), results
@@ -303,7 +303,7 @@ class Etcd3Client:
             return number
 
     def add_watch_prefix_callback(self, key_prefix: Key, callback: Callable[[Any], object], **options: Any) -> int:
-        return self.add_watch_callback(key_prefix, callback, **_of_prefix(key_prefix, options))
+        return self.add_watch_callback(key_prefix, callback, **_with_prefix_end(key_prefix, options))
 
     def cancel_watch(self, watch_id: int) -> None:
         """End the watch of a callback."""
@@ -347,10 +347,10 @@ class Etcd3Client:
     def watch_prefix_response(
         self, key_prefix: Key, **options: Any
     ) -> tuple[Iterator[WatchResponse], Callable[[], None]]:
-        return self.watch_response(key_prefix, **_of_prefix(key_prefix, options))
+        return self.watch_response(key_prefix, **_with_prefix_end(key_prefix, options))
 
     def watch_prefix(self, key_prefix: Key, **options: Any) -> tuple[Iterator[Event], Callable[[], None]]:
-        return self.watch(key_prefix, **_of_prefix(key_prefix, options))
+        return self.watch(key_prefix, **_with_prefix_end(key_prefix, options))
 
     def watch_once_response(self, key: Key, timeout: float | None = None, **options: Any) -> WatchResponse:
         """The first response of a watch. Raises WatchTimedOut after `timeout` seconds."""
@@ -374,10 +374,10 @@ class Etcd3Client:
     def watch_prefix_once_response(
         self, key_prefix: Key, timeout: float | None = None, **options: Any
     ) -> WatchResponse:
-        return self.watch_once_response(key_prefix, timeout, **_of_prefix(key_prefix, options))
+        return self.watch_once_response(key_prefix, timeout, **_with_prefix_end(key_prefix, options))
 
     def watch_prefix_once(self, key_prefix: Key, timeout: float | None = None, **options: Any) -> Event:
-        return self.watch_once(key_prefix, timeout, **_of_prefix(key_prefix, options))
+        return self.watch_once(key_prefix, timeout, **_with_prefix_end(key_prefix, options))
 
     # ---- leases and locks
 
@@ -496,9 +496,11 @@ def client(
     return Etcd3Client(host, port, ca_cert, cert_key, cert_cert, timeout, user, password, grpc_options)
 
 
-def _pairs(response: m.RangeResponse, header: m.ResponseHeader | None = None) -> list[tuple[bytes, KVMetadata]]:
+def _values_with_metadata(
+    response: m.RangeResponse, header: m.ResponseHeader | None = None
+) -> list[tuple[bytes, KVMetadata]]:
     return [(kv.value, KVMetadata(kv, header or response.header)) for kv in response.kvs]
 
 
-def _of_prefix(prefix: Key, options: dict[str, Any]) -> dict[str, Any]:
+def _with_prefix_end(prefix: Key, options: dict[str, Any]) -> dict[str, Any]:
     return {**options, "range_end": increment_last_byte(prefix)}

@@ -54,7 +54,7 @@ class Lock:
             left = None if ends_at is None else ends_at - monotonic()
             if left is not None and left <= 0:
                 return False
-            (_, held) = responses[0][0]
+            _holder_uuid, held = responses[0][0]  # the one key that the failure branch has read
             try:
                 # Watch from the holder's own revision, so that no deletion is missed.
                 client.watch_once_response(
