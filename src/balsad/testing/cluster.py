@@ -15,7 +15,7 @@ from balsad.testing.member import Member, leads
 LEADER_S: Final = 30.0
 START_S: Final = 20.0
 # Halves the time that a test waits for an election, to half a second.
-_QUICKLY: Final = ("--heartbeat-interval=50", "--election-timeout=500")
+_FAST_ELECTION_FLAGS: Final = ("--heartbeat-interval=50", "--election-timeout=500")
 
 
 class Cluster:
@@ -34,13 +34,15 @@ class Cluster:
         for_containers: bool = False,
     ) -> None:
         self.members = [
-            Member(*_QUICKLY, *flags, name=f"m{number}", tls=tls, users=users, for_containers=for_containers)
+            Member(
+                *_FAST_ELECTION_FLAGS, *flags, name=f"m{number}", tls=tls, users=users, for_containers=for_containers
+            )
             for number in range(1, size + 1)
         ]
         founders = ",".join(member.initial_cluster for member in self.members)
         for member in self.members:
             member.initial_cluster = founders
-        self._cut: set[int] = set()  # the peer ports of the isolated members
+        self._isolated_ports: set[int] = set()  # the peer ports of the isolated members
 
     @property
     def endpoints(self) -> list[str]:
@@ -79,12 +81,12 @@ class Cluster:
             member.fix_disk()
             member.resume()
         self.rejoin()
-        if not self._emptied():
+        if not self._try_to_empty():
             for member in self.members:
                 member.set_data_aside()
             self.start()
 
-    def _emptied(self) -> bool:
+    def _try_to_empty(self) -> bool:
         """Start all members, and delete their keys and leases. False if the cluster must be recreated instead."""
         if self.members[0].users:
             return False  # their roles and passwords may have changed
@@ -123,19 +125,19 @@ class Cluster:
 
     def cut_off(self, *members: Member) -> None:
         """Isolate these members from all other members. Clients still reach them."""
-        self._cut |= {member.peer_port for member in members}
+        self._isolated_ports |= {member.peer_port for member in members}
         self._apply_cuts()
 
     def rejoin(self, *members: Member) -> None:
         """Reconnect these members, or all of them."""
-        self._cut -= {member.peer_port for member in members or self.members}
+        self._isolated_ports -= {member.peer_port for member in members or self.members}
         self._apply_cuts()
 
     def _apply_cuts(self) -> None:
-        everybody = frozenset(member.peer_port for member in self.members)
+        all_ports = frozenset(member.peer_port for member in self.members)
         for member in self.members:
-            others = everybody - {member.peer_port}
-            member.cut_off_from(others if member.peer_port in self._cut else others & self._cut)
+            others = all_ports - {member.peer_port}
+            member.cut_off_from(others if member.peer_port in self._isolated_ports else others & self._isolated_ports)
 
     # ---- leadership
 

@@ -36,7 +36,7 @@ T = TypeVar("T")
 STOP_S = 30.0
 CALL_S = 10.0
 EXPIRY_S = 10.0
-_QUICK_PASSWORDS = "--bcrypt-cost=4"
+_FAST_BCRYPT_FLAG = "--bcrypt-cost=4"
 
 
 class Member:
@@ -142,11 +142,11 @@ class Member:
             loop.cut(self._cut)
             env = replace(real_env(), clock=self._clock, disk=self._disk)
             self._task = loop.create_task(run(config, env, owns_process=False, ready=self._settled.set))
-            self._thread = threading.Thread(target=self._live, name=f"etcd {self.name}", daemon=True)
+            self._thread = threading.Thread(target=self._run_thread, name=f"etcd {self.name}", daemon=True)
             self._thread.start()
 
     def _has_ended(self) -> bool:
-        """Whether it has ended by itself. One whose disk was full may be about to: then wait for either."""
+        """Whether the member has exited by itself. After a refused write, first wait until it exits or responds."""
         while self.is_running and self._disk.has_refused and self._loop is not None and not self._loop.is_frozen:
             try:
                 self.call(leads)
@@ -265,7 +265,7 @@ class Member:
         if self._certificates:
             flags += [f"--cert-file={self._certificates.cert}", f"--key-file={self._certificates.key}"]
         if self.users:
-            flags.append(_QUICK_PASSWORDS)
+            flags.append(_FAST_BCRYPT_FLAG)
         flags += [
             f"--name={self.name}",
             f"--data-dir={self.data_dir}",
@@ -284,7 +284,7 @@ class Member:
             )
         return loaded.config
 
-    def _live(self) -> None:
+    def _run_thread(self) -> None:
         """The member's thread: run its event loop until it ends, and keep the error that ended it."""
         loop = self._loop
         assert loop is not None
@@ -351,7 +351,7 @@ async def leads(client: Client) -> bool:
 
 
 async def _has_expired_leases(client: Client) -> bool:
-    """Only the leader expires leases, by its own clock."""
+    """Whether the member is the leader, which alone expires leases, and has an expired one still to revoke."""
     if not await leads(client):
         return False
     for lease in (await client.lease.list(timeout=CALL_S)).leases:
