@@ -67,6 +67,7 @@ class LoadCounters:
 
 
 def _rows(calls: LoadTable, watches: LoadTable) -> dict[str, tuple[float, ...]]:
+    """The sum of both tables, by name. It modifies `watches`."""
     for name in watches.rows.keys() & calls.rows.keys():
         watches.rows[name].add(calls.rows[name])
     return {name: load.values() for name, load in (calls.rows | watches.rows).items()}
@@ -104,7 +105,7 @@ class _CallSampler:
                 self._stride, self._samples = 4 * self._stride, 0
             self._skip()
         try:
-            key, is_write = _subject(self._method.name, request)
+            key, is_write = _key_and_is_write(self._method.name, request)
         except (ValueError, IndexError):
             key, is_write = b"", False  # a malformed request is still load from its client
         if key == _PROBE_KEY and not is_write:
@@ -124,13 +125,14 @@ def _client_name(connection: Http2Base, headers: Headers) -> str:
     return f"{name[:NAME_BYTES_MAX]}@{address}" if name else address
 
 
-def _subject(method: str, request: bytes) -> tuple[bytes, bool]:
+def _key_and_is_write(method: str, request: bytes) -> tuple[bytes, bool]:
     """The key of a request, and whether it writes. That of a txn is its first write, or else its first read."""
     if method != "Txn":
         return _key(request, 0, len(request)), method in ("Put", "DeleteRange")
     read_key = b""
     for tag, start, end in _fields(request, 0, len(request)):
         if tag != _FIRST_FIELD:
+            # An operation of either branch. The tag of its only field is its kind.
             for kind, first, last in islice(_fields(request, start, end), 1):
                 if kind in (PUT, DELETE):
                     return _key(request, first, last), True

@@ -93,7 +93,9 @@ class _End:
         self.protocol = protocol
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        return self._address or default if name == "peername" else default
+        if name == "peername" and self._address:
+            return self._address
+        return default
 
     def get_write_buffer_size(self) -> int:
         return sum(map(len, self._written))

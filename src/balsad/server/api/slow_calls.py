@@ -62,7 +62,7 @@ class SlowCalls:
         self._server = server
         self._warn_s = config.warning_unary_request_duration_s or WARN_S  # as in etcd, 0 selects the default
         self._apply_warn_s = config.warning_apply_duration_s
-        self._least_s = min(self._warn_s, self._apply_warn_s)
+        self._lowest_limit_s = min(self._warn_s, self._apply_warn_s)
         self._minor = config.level.minor
         self._slow_applies = slow_applies
         self._now = server.clock()
@@ -86,18 +86,18 @@ class SlowCalls:
     def _ended(self, call: Call, code: int, text: str, response: bytes) -> None:
         # The loop's clock does not advance within an iteration.
         took_s = self._server.stopwatch() - call.read_at
-        if took_s <= self._least_s and not self._logs_all_stats:
+        if took_s <= self._lowest_limit_s and not self._logs_all_stats:
             return  # tracked for others, such as the audit log
         successful = response if code == 0 else None
         if self._logs_all_stats or took_s > self._warn_s:
             level = logging.DEBUG if self._logs_all_stats else logging.WARNING
             if is_written(log, level, STATS):
-                ended = _Ended(call, took_s, successful, text, self._minor)
+                ended = _FinishedCall(call, took_s, successful, text, self._minor)
                 log.log(level, STATS, extra=ended.stats(self._server.wall_clock() - took_s))
         if took_s > self._apply_warn_s and _is_read(call):
             self._slow_applies.inc()
             warn_of_slow_apply(
-                took_s, self._apply_warn_s, _Ended(call, took_s, successful, text, self._minor).as_applied
+                took_s, self._apply_warn_s, _FinishedCall(call, took_s, successful, text, self._minor).as_applied
             )
 
 
@@ -128,7 +128,7 @@ def _before_rows(response: bytes) -> bytes:
     return response[:at]
 
 
-class _Ended:
+class _FinishedCall:
     """A finished call with its response, or without one if it was refused."""
 
     def __init__(self, call: Call, took_s: float, response: bytes | None, refusal: str, minor: int) -> None:
@@ -172,16 +172,18 @@ class _Ended:
         if request is None:
             return -1, -1, -1, -1, ""
         reply = self._raw_response
-        head = reply or b""
-        response: Any = _KV[call.headers.path][1].FromString(
-            head if call.headers.path == _RANGE else _before_rows(head)
-        )
+        _, response_class = _KV[call.headers.path]
+        encoded = reply or b""
+        if call.headers.path != _RANGE:
+            encoded = _before_rows(encoded)
+        response: Any = response_class.FromString(encoded)
         size = len(reply or b"") + self._omitted_bytes
         if isinstance(request, rpc_pb2.TxnRequest):
             if reply is None:
                 return 0, 0, 0, 0, ""
             done = request.success if response.succeeded else request.failure
-            return len(done), sum([part.ByteSize() for part in done]), 0, size, request_text(request, self._minor)
+            done_bytes = sum([part.ByteSize() for part in done])
+            return len(done), done_bytes, 0, size, request_text(request, self._minor)
         key_count = getattr(response, "count", 0) or getattr(response, "deleted", 0)
         is_put = isinstance(request, rpc_pb2.PutRequest)
         return int(is_put), len(self._call.message or b""), key_count, size, request_text(request, self._minor)

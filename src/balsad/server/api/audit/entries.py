@@ -116,7 +116,7 @@ def _revision_at(response: bytes) -> int:
 def is_read(path: str, raw: bytes) -> bool:
     """Whether this call only read, although its method can write."""
     if path == _TXN:
-        txn = _txn(raw)
+        txn = _parse_txn(raw)
         return txn is not None and txn.is_readonly
     try:
         return path == _ALARM and rpc_pb2.AlarmRequest.FromString(raw).action == rpc_pb2.AlarmRequest.GET
@@ -155,6 +155,7 @@ def fields_of(path: str, code: int, text: str, raw: bytes, response: bytes, revo
 
 
 def _request_class(path: str) -> type[Message] | None:
+    """The request class of a method of etcd's own services; None for any other path."""
     service, _, method = path.rpartition("/")
     if service != "/etcdserverpb." + service.rpartition(".")[2]:
         return None
@@ -184,7 +185,8 @@ def _add_shown_fields(fields: Fields, name: str, request: Any, response: bytes) 
     for field, value in request.ListFields():
         shown_name = _SHOWN.get(field.name)
         if field.name == "perm":
-            shown["permission"] = value.Type.Name(value.permType) if value.permType in (0, 1, 2) else value.permType
+            is_known_type = value.permType in (0, 1, 2)  # READ, WRITE, READWRITE
+            shown["permission"] = value.Type.Name(value.permType) if is_known_type else value.permType
             add_range(shown, value.key, value.range_end)
         elif name == "RoleRevokePermission" and field.name in ("key", "range_end"):
             shown[field.name] = text_of(value)
@@ -213,7 +215,7 @@ def add_range(fields: Fields, key: bytes, end: bytes | str) -> None:
 # Transactions.
 
 
-def _txn(raw: bytes) -> Txn | None:
+def _parse_txn(raw: bytes) -> Txn | None:
     try:
         return read_txn(raw, any_size=True) or txn_of(rpc_pb2.TxnRequest.FromString(raw))
     except DecodeError:
@@ -222,14 +224,16 @@ def _txn(raw: bytes) -> Txn | None:
 
 def _add_txn(fields: Fields, raw: bytes, response: bytes) -> bool:
     """Add the fields of a txn; returns whether it made a revision."""
-    txn = _txn(raw)
+    txn = _parse_txn(raw)
     if txn is None:
         fields["unreadable"] = True
         return False
     compared: list[Fields] = []
     done: list[Fields] = []
     left_out: list[Fields] = []
-    changes = _walk(txn, rpc_pb2.TxnResponse.FromString(response) if response else None, compared, done, left_out)
+    changes = _collect_txn(
+        txn, rpc_pb2.TxnResponse.FromString(response) if response else None, compared, done, left_out
+    )
     if compared:
         fields["compared"] = compared
     fields["operations"] = done
@@ -238,7 +242,7 @@ def _add_txn(fields: Fields, raw: bytes, response: bytes) -> bool:
     return changes
 
 
-def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], left_out: list[Fields]) -> bool:
+def _collect_txn(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], left_out: list[Fields]) -> bool:
     """Add compares and operations of a txn, nested ones too, to the lists; returns whether it changed anything."""
     for compare in txn.compares:
         _target, _result, key, _number, _value, range_end = compare
@@ -246,19 +250,19 @@ def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], l
         add_range(compare_fields, key, range_end)
         compared.append(compare_fields)
     if response is None:
-        _list(txn.success + txn.failure, compared, done)
+        _collect_operations(txn.success + txn.failure, compared, done)
         return False
     taken, other = (txn.success, txn.failure) if response.succeeded else (txn.failure, txn.success)
-    _list(other, compared, left_out)
+    _collect_operations(other, compared, left_out)
     changes = False
     for at, operation in enumerate(taken):
         kind = operation[0]
         if kind == TXN:
             inner = response.responses[at].response_txn if at < len(response.responses) else None
             nested_txn = operation[6]
-            changes |= _walk(nested_txn, inner, compared, done, left_out)
+            changes |= _collect_txn(nested_txn, inner, compared, done, left_out)
             continue
-        _list([operation], compared, done)
+        _collect_operations([operation], compared, done)
         if kind in (PUT, KEEP):
             changes = True
         elif kind == DELETE and at < len(response.responses):
@@ -268,12 +272,12 @@ def _walk(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], l
     return changes
 
 
-def _list(operations: list[Operation], compared: list[Fields], listed: list[Fields]) -> None:
+def _collect_operations(operations: list[Operation], compared: list[Fields], listed: list[Fields]) -> None:
     """Add operations to `listed` without their results. A nested txn adds both branches, and its compares."""
     for operation in operations:
         kind, key, delete_end, _value, lease_id, _flag, detail = operation
         if kind == TXN:
-            _walk(detail, None, compared, listed, listed)
+            _collect_txn(detail, None, compared, listed, listed)
         elif kind != NOTHING:
             fields: Fields = {}
             if kind == DELETE:
@@ -337,7 +341,7 @@ class FinishedCalls:
         key = call.plain_key
         if key and code == 0:
             memo = call.connection.memo
-            start = memo[1] if memo is not None and memo[0] == call.user else self._start(call)
+            start = memo[1] if memo is not None and memo[0] == call.user else self._client_fields(call)
             header = self.header
             revision = header.last_revision if response is header.last else revision_of(response)
             run = self._run
@@ -359,7 +363,7 @@ class FinishedCalls:
             self._first()
         self.ended.append(item)
 
-    def _start(self, call: Call) -> bytes:
+    def _client_fields(self, call: Call) -> bytes:
         """The client's fields of an entry. They are cached, with the user's name, in the connection's `memo`."""
         start = who_calls(call)
         connection = call.connection
@@ -394,8 +398,9 @@ class FinishedCalls:
         path = call.headers.path
         if not reads and path in _MAY_READ and is_read(path, raw) and not lacks_rights(code, text):
             return b""
-        start = self._start(call)
-        if code != 0 and not call.user and self.requires_login():
+        start = self._client_fields(call)
+        is_unauthenticated_rejection = code != 0 and not call.user and self.requires_login()
+        if is_unauthenticated_rejection:
             if not self.rate_limit.admit():
                 return b""
             return self.unauthenticated_line(start, fields_of(path, code, text, raw, response, revoked))
@@ -434,9 +439,10 @@ def add_revoked(fields: Fields, keys: list[bytes]) -> bool:
 
 
 def add_revisions(fields: Fields, response: bytes, *, changes: bool) -> None:
+    """Add the store's revision before and after a call. `changes`: the call made a new revision."""
     revision = revision_of(response)
     if revision:
-        fields["before"] = revision - changes
+        fields["before"] = revision - 1 if changes else revision
         fields["after"] = revision
 
 

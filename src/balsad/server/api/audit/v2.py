@@ -24,13 +24,13 @@ _RESULTS: Final = {401: "Unauthenticated", 403: "PermissionDenied", 404: "NotFou
 def audited(handler: Handler, add: Record) -> Handler:
     """Wrap `handler` so that `add` receives an audit entry for each completed write."""
 
-    def note(request: HttpRequest, responder: HttpResponder) -> None:
+    def handle(request: HttpRequest, responder: HttpResponder) -> None:
         if request.method in ("GET", "HEAD", "OPTIONS"):
             handler(request, responder)
         else:
             handler(request, _RecordingResponder(request, responder, add))
 
-    return note
+    return handle
 
 
 class _RecordingResponder(HeaderResponder):
@@ -40,7 +40,7 @@ class _RecordingResponder(HeaderResponder):
         super().__init__(responder, {})
         self._request = request
         self._add = add
-        # The write may have been done, although the client has gone.
+        # The write may have been done, although the client has left: the setter installs the recording callback.
         self.on_close = None
 
     @property
@@ -49,12 +49,12 @@ class _RecordingResponder(HeaderResponder):
 
     @on_close.setter
     def on_close(self, callback: Callable[[], None] | None) -> None:
-        def gone() -> None:
+        def on_disconnect() -> None:
             self._record(0, "")
             if callback is not None:
                 callback()
 
-        self._responder.on_close = gone
+        self._responder.on_close = on_disconnect
 
     def respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         self._record(status, headers.get("X-Etcd-Index", ""))
@@ -70,7 +70,8 @@ class _RecordingResponder(HeaderResponder):
         path = request.path
         fields: Fields = {"call": f"v2 {request.method}"}
         if path.startswith(_KEYS):
-            fields["key"] = text_of(unquote_to_bytes(path[len(_KEYS) :].encode("utf-8", "surrogateescape")) or b"/")
+            escaped_key = path[len(_KEYS) :].encode("utf-8", "surrogateescape")
+            fields["key"] = text_of(unquote_to_bytes(escaped_key) or b"/")
         else:
             fields["path"] = path
         if index.isdigit():

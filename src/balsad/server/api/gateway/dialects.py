@@ -87,6 +87,7 @@ _NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+
 
 
 def _unescape(match: re.Match[str]) -> str:
+    """The character for a match of `_ESCAPED`, which 3.6 does not escape. An escaped backslash stays as it is."""
     return match[0] if match[0] == "\\\\" else chr(int(match[0][2:], 16))
 
 
@@ -117,7 +118,9 @@ def _check_fields(value: _Object, kind: Any, depth: int = 0) -> None:
     seen: set[str] = set()
     for name, item in value.pairs:
         # protobuf cannot look up a name with half a surrogate pair.
-        field = (kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)) if name.isascii() else None
+        field = None
+        if name.isascii():
+            field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
         if field is None:
             value.pop(name, None)
             continue
@@ -145,7 +148,8 @@ def _check_value(value: Any, field: Any, depth: int) -> Any:
         # protobuf's own reader takes "1" for a number.
         return value if value.isascii() and value in field.enum_type.values_by_name else ""
     elif field.enum_type is not None and isinstance(value, int | float):
-        if isinstance(value, bool) or value % 1 or not -(1 << 31) <= value < 1 << 31:
+        is_int32 = not isinstance(value, bool) and value % 1 == 0 and -(1 << 31) <= value < 1 << 31
+        if not is_int32:
             raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(value)}")
     elif field.cpp_type in INTS and isinstance(value, str | _Float):
         return _integer(value if isinstance(value, str) else value.text, field)

@@ -39,7 +39,7 @@ class EndOfInputError(GoJsonError):
         self.is_empty = is_empty
 
 
-def _bad(char: int, where: str) -> GoJsonError:
+def _invalid_character(char: int, where: str) -> GoJsonError:
     if char == ord("'"):
         shown = r"'\''"
     elif char == ord('"'):
@@ -83,6 +83,7 @@ def skip_space(text: bytes, pos: int) -> int:
 
 def _scan(text: bytes, pos: int, ends: Ends) -> int:
     """The end of the value at `pos`. Raises IndexError where the text ends too early."""
+    # The objects and arrays that are still open, outermost first: the bracket of each, and its offset.
     open_with: list[int] = []
     open_at: list[int] = []
     while True:
@@ -111,7 +112,7 @@ def _scan(text: bytes, pos: int, ends: Ends) -> int:
         elif char == ord("-") or char in _DIGITS:
             pos = _scan_number(text, pos)
         else:
-            raise _bad(char, "looking for beginning of value")
+            raise _invalid_character(char, "looking for beginning of value")
         # A value has ended.
         while open_with:
             pos = skip_space(text, pos)
@@ -121,13 +122,13 @@ def _scan(text: bytes, pos: int, ends: Ends) -> int:
                 if char == ord(","):
                     break
                 if char != ord("]"):
-                    raise _bad(char, "after array element")
+                    raise _invalid_character(char, "after array element")
             else:
                 if char == ord(","):
                     pos = _scan_key(text, skip_space(text, pos))
                     break
                 if char != ord("}"):
-                    raise _bad(char, "after object key:value pair")
+                    raise _invalid_character(char, "after object key:value pair")
             open_with.pop()
             ends[open_at.pop()] = pos
         else:
@@ -136,10 +137,10 @@ def _scan(text: bytes, pos: int, ends: Ends) -> int:
 
 def _scan_key(text: bytes, pos: int) -> int:
     if text[pos] != ord('"'):
-        raise _bad(text[pos], "looking for beginning of object key string")
+        raise _invalid_character(text[pos], "looking for beginning of object key string")
     pos = skip_space(text, _scan_string(text, pos + 1))
     if text[pos] != ord(":"):
-        raise _bad(text[pos], "after object key")
+        raise _invalid_character(text[pos], "after object key")
     return pos + 1
 
 
@@ -159,19 +160,19 @@ def _scan_string(text: bytes, pos: int) -> int:
             if char == ord("u"):
                 for _ in range(4):
                     if text[pos] not in _HEX:
-                        raise _bad(text[pos], "in \\u hexadecimal character escape")
+                        raise _invalid_character(text[pos], "in \\u hexadecimal character escape")
                     pos += 1
             elif char not in b'bfnrt\\/"':
-                raise _bad(char, "in string escape code")
+                raise _invalid_character(char, "in string escape code")
         elif char < 0x20:
-            raise _bad(char, "in string literal")
+            raise _invalid_character(char, "in string literal")
 
 
 def _scan_literal(text: bytes, pos: int, word: bytes) -> int:
     for expected in word[1:]:
         pos += 1
         if text[pos] != expected:
-            raise _bad(text[pos], f"in literal {word.decode()} (expecting '{chr(expected)}')")
+            raise _invalid_character(text[pos], f"in literal {word.decode()} (expecting '{chr(expected)}')")
     return pos + 1
 
 
@@ -181,7 +182,7 @@ def _scan_number(text: bytes, pos: int) -> int:
     if text[pos] == ord("-"):
         pos += 1
         if text[pos] not in _DIGITS:
-            raise _bad(text[pos], "in numeric literal")
+            raise _invalid_character(text[pos], "in numeric literal")
     if text[pos] == ord("0"):
         pos += 1
     else:
@@ -190,7 +191,7 @@ def _scan_number(text: bytes, pos: int) -> int:
     if pos < size and text[pos] == ord("."):
         pos += 1
         if text[pos] not in _DIGITS:
-            raise _bad(text[pos], "after decimal point in numeric literal")
+            raise _invalid_character(text[pos], "after decimal point in numeric literal")
         while pos < size and text[pos] in _DIGITS:
             pos += 1
     if pos < size and text[pos] in b"eE":
@@ -198,7 +199,7 @@ def _scan_number(text: bytes, pos: int) -> int:
         if text[pos] in b"+-":
             pos += 1
         if text[pos] not in _DIGITS:
-            raise _bad(text[pos], "in exponent of numeric literal")
+            raise _invalid_character(text[pos], "in exponent of numeric literal")
         while pos < size and text[pos] in _DIGITS:
             pos += 1
     return pos
@@ -215,7 +216,7 @@ def whole(text: bytes) -> bytes:
         raise GoJsonError("unexpected end of JSON input") from None
     rest = skip_space(text, end)
     if rest < len(text):
-        raise _bad(text[rest], "after top-level value")
+        raise _invalid_character(text[rest], "after top-level value")
     return text[start:end]
 
 

@@ -108,7 +108,9 @@ def _integer(raw: bytes, go_type: str, low: int, high: int) -> int:
     if kind_of(raw) != "number":
         raise mismatch(raw, go_type)
     digits = raw[1:] if raw[:1] == b"-" else raw
-    if not digits.isdigit() or len(digits) > 20 or not low <= int(raw) <= high or (low == 0 and raw[:1] == b"-"):
+    is_in_range = digits.isdigit() and len(digits) <= 20 and low <= int(raw) <= high
+    has_forbidden_sign = low == 0 and raw[:1] == b"-"  # Go refuses even -0 for an unsigned type
+    if not is_in_range or has_forbidden_sign:
         raise mismatch(raw, go_type, with_number=True)
     return int(raw)
 
@@ -131,16 +133,18 @@ def _bytes(raw: bytes) -> bytes:
         return b""
     if raw[:1] == b"[":
         items = [raw[start:end] for start, end in array_items(raw, 0, {})]
-        return bytes(_integer(item, "uint8", 0, 255) for item in items if _is_number(item, "uint8"))
+        return bytes(_byte(item) for item in items)
     if raw[:1] != b'"':
         raise mismatch(raw, "[]uint8")
-    return decode_base64(text_of(raw).encode() if b"\\" in raw or not raw.isascii() else raw[1:-1])
+    needs_unescaping = b"\\" in raw or not raw.isascii()
+    return decode_base64(text_of(raw).encode() if needs_unescaping else raw[1:-1])
 
 
-def _is_number(raw: bytes, go_type: str) -> bool:
+def _byte(raw: bytes) -> int:
+    """One item of bytes that are given as an array of numbers. Raises GoJsonError."""
     if kind_of(raw) != "number":
-        raise mismatch(raw, go_type)
-    return True
+        raise mismatch(raw, "uint8")
+    return _integer(raw, "uint8", 0, 255)
 
 
 def decode_base64(text: bytes) -> bytes:
@@ -174,6 +178,7 @@ def _base64_error(text: bytes) -> int:
 
 
 def _padding_error(text: bytes, pos: int, count: int) -> int:
+    """`_base64_error` from `pos`, just after a "=" that follows `count` characters of a group of four."""
     size = len(text)
     if count < 2:
         return pos - 1
@@ -202,7 +207,9 @@ def render_parts(message: Message) -> Iterator[str]:
         return
     yield "{"
     for position, (field, value) in enumerate(message.ListFields()):
-        yield f'{"," if position else ""}"{field.name}":{"[" if field.is_repeated else ""}'
+        separator = "," if position else ""
+        opening = "[" if field.is_repeated else ""
+        yield f'{separator}"{field.name}":{opening}'
         for number, item in enumerate(value if field.is_repeated else (value,)):
             if number:
                 yield ","

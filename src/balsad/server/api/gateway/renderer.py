@@ -55,6 +55,7 @@ class Renderer:
             asyncio.get_running_loop().call_soon(self._step)
 
     def _step(self) -> None:
+        """Run the first job for one slice. An unfinished job goes to the end of the queue."""
         self._is_scheduled = False
         key = next(iter(self._jobs))
         job = self._jobs.pop(key)

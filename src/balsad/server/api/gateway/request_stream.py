@@ -123,7 +123,8 @@ class RequestStream:
         if not search.position:
             start = _NOT_SPACE.search(body.data)
             body.consume(len(body.data) if start is None else start.start())
-        if len(body.data) < len(_NULL) and _NULL.startswith(body.data) and not body.is_complete:
+        may_become_null = len(body.data) < len(_NULL) and _NULL.startswith(body.data)  # also if there is no data
+        if may_become_null and not body.is_complete:
             body.wait(self._read_later)
             return
         size = search.advance(body.data)
@@ -144,7 +145,7 @@ class RequestStream:
         self._search = ValueSearch()
         request = self._request.as_post(bytes(self._body.data[:size]))
         job = self._gateway.read_request(request, self._route, partial(self._on_parsed, size))
-        # Otherwise it was parsed at once, and the job of a later request may already be set.
+        # Without a job it was parsed at once, and the job of a later request may already be set.
         if job is not None:
             self._job = job
 

@@ -58,7 +58,8 @@ class Transcoder:
                 write(",")
             else:
                 write(f"{closing},{opening}" if previous_number else opening)
-            previous_number, closing = field.number, "]" if is_repeated(field) else ""
+            previous_number = field.number
+            closing = "]" if is_repeated(field) else ""
             if field.message_type is not None and size > _WHOLE_BYTES_MAX:
                 del self._input[:head_size]
                 yield from self._message(GetMessageClass(field.message_type), size)

@@ -108,7 +108,8 @@ class _Ids:
         self._bound = TraceIdRatioBased.get_bound_for_rate(rate) or 1 << 64
 
     def generate_trace_id(self) -> int:
-        return random.getrandbits(64) << 64 | random.randrange(self._bound) or 1
+        upper, lower = random.getrandbits(64), random.randrange(self._bound)
+        return (upper << 64 | lower) or 1  # 0 is not a valid ID
 
     def generate_span_id(self) -> int:
         return random.getrandbits(64) or 1

@@ -88,11 +88,10 @@ def _range(request: Any) -> Attributes:
 def _txn(request: Any) -> Attributes:
     success, failure = request.success, request.failure
     kinds = [op.WhichOneof("request") or "" for op in success]
+    keyed = [getattr(op, kind) for op, kind in zip(success, kinds, strict=True) if kind not in ("", "request_txn")]
     return {
         "compare_first_key": _first_key(request.compare),
-        "success_first_key": _first_key(
-            getattr(op, kind) for op, kind in zip(success, kinds, strict=True) if kind and kind != "request_txn"
-        ),
+        "success_first_key": _first_key(keyed),
         "success_first_type": next((kind.removeprefix("request_") for kind in kinds if kind), ""),
         "success_first_lease": next((op.request_put.lease for op in success if op.HasField("request_put")), -1),
         "compare_len": len(request.compare),

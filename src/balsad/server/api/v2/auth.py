@@ -40,7 +40,7 @@ class AuthHandlers:
 
     def mounts(self) -> dict[str, Handler]:
         return {
-            f"{PREFIX}/enable": self._switch,
+            f"{PREFIX}/enable": self._enable_or_disable,
             f"{PREFIX}/roles": self._roles,
             f"{PREFIX}/roles/": self._roles,
             f"{PREFIX}/users": self._users,
@@ -104,14 +104,17 @@ class AuthHandlers:
 
     # ---- handlers
 
-    def _switch(self, request: HttpRequest, responder: HttpResponder) -> None:
+    def _enable_or_disable(self, request: HttpRequest, responder: HttpResponder) -> None:
         if self._is_refused(request, responder, "GET", "PUT", "DELETE"):
             return
 
         def flow() -> Flow[tuple[int, str]]:
             if request.method == "GET":
                 return 200, f'{{"enabled":{str(self._auth.is_enabled()).lower()}}}'
-            yield from self._auth.enable() if request.method == "PUT" else self._auth.disable()
+            if request.method == "PUT":
+                yield from self._auth.enable()
+            else:
+                yield from self._auth.disable()
             return 200, ""
 
         self._respond(request, responder, flow())

@@ -52,8 +52,8 @@ class KeysHandler:
             return
         try:
             v2_request, without_nodes = parse_key_request(request, self._requests.now_ns())
-        except V2Error as complaint:
-            self._complain(responder, complaint)
+        except V2Error as error:
+            self._respond_error(responder, error)
             return
 
         def done(is_allowed: bool) -> None:
@@ -62,13 +62,13 @@ class KeysHandler:
             if is_allowed:
                 self._serve_authorized(v2_request, responder, without_nodes)
             else:
-                self._complain(responder, V2Error(errors.UNAUTHORIZED, NO_CREDENTIALS))
+                self._respond_error(responder, V2Error(errors.UNAUTHORIZED, NO_CREDENTIALS))
 
         key = unquote(request.path, errors="surrogateescape")[len(KEYS_PREFIX) :]
         self._auth.run(
             self._auth.allow_key(request, key, recursive=v2_request.recursive),
             done,
-            lambda failure: self._complain(responder, V2Error(errors.RAFT_INTERNAL, str(failure))),
+            lambda failure: self._respond_error(responder, V2Error(errors.RAFT_INTERNAL, str(failure))),
         )
 
     def _serve_authorized(self, v2_request: Request, responder: HttpResponder, without_nodes: bool) -> None:
@@ -86,10 +86,11 @@ class KeysHandler:
                 self._metrics.http_failed.of(method, str(status)).inc()
             self._finish(responder, response, without_nodes)
 
+        is_local_read = v2_request.method == "HEAD" or (v2_request.method == "GET" and not v2_request.quorum)
         try:
-            if v2_request.method == "HEAD" or (v2_request.method == "GET" and not v2_request.quorum):
+            if is_local_read:
                 if v2_request.wait and v2_request.method == "GET":
-                    _Watching(self._requests, v2_request, responder, self._headers)
+                    _WatchResponder(self._requests, v2_request, responder, self._headers)
                 else:
                     finish(self._requests.read(v2_request))
                 return
@@ -105,25 +106,25 @@ class KeysHandler:
         if isinstance(response, Event):
             self._respond(responder, response, without_nodes)
         elif isinstance(response, V2Error):
-            self._complain(responder, response)
+            self._respond_error(responder, response)
         else:
             _log.warning("unexpected v2 response error", extra={"internal-server-error": response.text})
-            self._complain(responder, V2Error(errors.RAFT_INTERNAL, response.text))
+            self._respond_error(responder, V2Error(errors.RAFT_INTERNAL, response.text))
 
     def _respond(self, responder: HttpResponder, event: Event, without_nodes: bool) -> None:
         with_nodes = not (without_nodes and event.action in _WITHOUT_NODES)
         body = encode_event(event, with_nodes=with_nodes, prefix=KEYS_NAMESPACE) + b"\n"
         responder.respond(
-            201 if event.is_created else 200, _positions(self._requests, event.etcd_index) | self._headers, body
+            201 if event.is_created else 200, _success_headers(self._requests, event.etcd_index) | self._headers, body
         )
 
-    def _complain(self, responder: HttpResponder, error: V2Error) -> None:
+    def _respond_error(self, responder: HttpResponder, error: V2Error) -> None:
         headers = {**JSON, **self._headers, "X-Etcd-Index": str(error.index)}
         body = error.encode(error.cause.removeprefix(KEYS_NAMESPACE)) + b"\n"
         responder.respond(error.status, headers, body)
 
 
-def _positions(requests: V2Requests, etcd_index: int) -> dict[str, str]:
+def _success_headers(requests: V2Requests, etcd_index: int) -> dict[str, str]:
     """The headers of a successful response: its content type, the store's index, and Raft's index and term."""
     return {
         **JSON,
@@ -138,7 +139,7 @@ def _line(event: Event) -> bytes:
     return encode_event(event, prefix=KEYS_NAMESPACE) + b"\n"
 
 
-class _Watching:
+class _WatchResponder:
     """A client that waits for events. The watcher and the responder have the only references to it."""
 
     def __init__(self, requests: V2Requests, asked: Request, responder: HttpResponder, headers: dict[str, str]) -> None:
@@ -147,7 +148,7 @@ class _Watching:
         self._is_stream = asked.stream
         self._is_due = False
         self._watcher = requests.watch(asked, self._send)
-        responder.start(200, _positions(requests, self._watcher.start_index) | headers)
+        responder.start(200, _success_headers(requests, self._watcher.start_index) | headers)
         responder.on_close = self._watcher.close
         responder.on_writable = self._send
         self._send()

@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 
 MessageT = TypeVar("MessageT", bound=Message)
 
+_CLIENT_VERSIONS_MAX = 64
+"""Clients may send any API version, so the number of counters is limited."""
+
 
 class _LearnerError(NotSupportedForLearnerError):
     """The code of etcd 3.6 and later, which tells clients not to try again."""
@@ -103,8 +106,9 @@ class Interceptor:
     def _caller(self, headers: Headers, kind: str) -> Caller:
         metadata = headers.metadata
         version = metadata.get(b"client-api-version", b"unknown").decode("ascii", "replace")
-        # Clients may send any version: only the first 64 are counted separately.
-        key = (kind, version if len(self.client_requests) < 64 else "unknown")
+        if len(self.client_requests) >= _CLIENT_VERSIONS_MAX:
+            version = "unknown"
+        key = (kind, version)
         counter = self.client_requests.setdefault(key, Counter())
         return Caller(counter, metadata.get(b"hasleader") == b"true")
 

@@ -199,7 +199,8 @@ class _KeepAlive:
         It accepts only protobuf's canonical bytes, and copies the id's bytes into the response.
         """
         size = len(raw)
-        if not 2 <= size <= LEASE_ID_BYTES_MAX + 1 or raw[0] != _REQUEST_ID_TAG or raw[-1] == 0:
+        is_canonical = 2 <= size <= LEASE_ID_BYTES_MAX + 1 and raw[0] == _REQUEST_ID_TAG and raw[-1] != 0
+        if not is_canonical:
             return False
         parts = self._parts
         lessor = parts.lessor
@@ -271,6 +272,7 @@ class _KeepAlive:
             self._renew_all()
 
     def _renew_all(self) -> None:
+        """Respond to the waiting renewals in order, until one has to wait again or fails."""
         parts = self._parts
         now = parts.env.clock.monotonic()
         while self._waiting:
@@ -298,19 +300,23 @@ class _KeepAlive:
                 if isinstance(problem, NotPrimaryError) and parts.peers is not None:
                     self._asking = True
                     parts.peers.renew(lease_id, self._on_renewed, self._on_refused)
-                    return
-                if self._give_up_at and now >= self._give_up_at:
-                    self._fail(RequestTimedOutError())
-                    return
-                if not self._give_up_at:
-                    self._give_up_at = now + parts.config.request_timeout_s
-                self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._renew_waiting)
+                else:
+                    self._retry_later(now)
                 return
             self._give_up_at = 0.0
             self._waiting.popleft()
             self._send_renewal(header, lease_id, ttl)
         if self._half_closed:
             self._call.finish()
+
+    def _retry_later(self, now: float) -> None:
+        """Try the first waiting renewal again soon, or fail the stream once its request timeout has passed."""
+        if not self._give_up_at:
+            self._give_up_at = now + self._parts.config.request_timeout_s
+        elif now >= self._give_up_at:
+            self._fail(RequestTimedOutError())
+            return
+        self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._renew_waiting)
 
     def _on_cleared(self, error: RequestError | None) -> None:
         """Continue after the checkpoint of the first waiting lease is cleared: it may get its full TTL again."""

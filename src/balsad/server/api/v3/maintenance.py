@@ -159,7 +159,8 @@ class MaintenanceApi:
 
         def done(error: RequestError | None) -> None:
             # From 3.6 on it is not an error to cancel a downgrade when there is none.
-            if error is not None and (is_3_5 or not isinstance(error, NoInflightDowngradeError)):
+            is_ignored = not is_3_5 and isinstance(error, NoInflightDowngradeError)
+            if error is not None and not is_ignored:
                 call.fail(error.code, error.text)
                 return
             version = service.cluster_version

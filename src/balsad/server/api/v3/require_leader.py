@@ -47,7 +47,7 @@ class LeaderRequiredStreams:
         self._timer = asyncio.get_running_loop().call_later(self._interval_s, self.poll)
 
     def _forget_closed(self) -> None:
-        self._streams = [stream for stream in self._streams if not stream[0].closed]
+        self._streams = [(call, handler) for call, handler in self._streams if not call.closed]
         self._forget_at = max(FORGET_AT, 2 * len(self._streams))
 
     def poll(self) -> None:
@@ -55,7 +55,10 @@ class LeaderRequiredStreams:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        self._checks_without_leader = self._checks_without_leader + 1 if self._driver.leader == 0 else 0
+        if self._driver.leader == 0:
+            self._checks_without_leader += 1
+        else:
+            self._checks_without_leader = 0
         self._forget_closed()
         if self._checks_without_leader >= CHECKS:
             streams, self._streams = self._streams, []

@@ -14,6 +14,7 @@ from balsad.server.core.kv.requests import TXN
 from balsad.server.proto import rpc_pb2
 
 _BRANCH_TAGS: Final = (0x12, 0x1A)
+"""The tags of a TxnRequest's `success` and `failure` operations."""
 
 
 def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
@@ -27,7 +28,8 @@ def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
 
 
 def _is_too_deep(raw: bytes) -> bool:
-    txns = [(0, len(raw), 0)]
+    """Whether txns are nested deeper than NESTED_MAX. False for a message that is malformed before that depth."""
+    txns = [(0, len(raw), 0)]  # start, stop and depth of those not yet visited
     try:
         while txns:
             start, stop, depth = txns.pop()

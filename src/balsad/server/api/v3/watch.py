@@ -163,7 +163,7 @@ class _WatchCall:
         if self._held or self._access.must_wait(self._call):
             self._hold(raw)
         else:
-            self._take(raw)
+            self._handle_request(raw)
 
     def _hold(self, raw: bytes) -> None:
         self._held.append(raw)
@@ -178,9 +178,9 @@ class _WatchCall:
             if self._call.closed:
                 # An invalid request ended the call. Watchers created after that would never be removed.
                 break
-            self._take(raw)
+            self._handle_request(raw)
 
-    def _take(self, raw: bytes) -> None:
+    def _handle_request(self, raw: bytes) -> None:
         try:
             request = decode(rpc_pb2.WatchRequest, raw)
         except RequestError as error:
@@ -329,6 +329,7 @@ class _WatchCall:
             and len(batch.events) != 1
             and len(body) >= self._fragment_capacity(head + options.id_field)
         ):
+            # Each event takes its tag, its length and its bytes.
             sizes = batch.sizes or [1 + len(uvarint(len(event))) + len(event) for event in self._events(batch, options)]
             self._send_fragments(head + options.id_field, body, sizes)
         elif len(body) > SHARED_MIN:

@@ -72,11 +72,15 @@ class AccessController:
         self._handler(request, responder)
 
     def _allows_websocket(self, request: HttpRequest) -> bool:
-        """For an origin that is not listed as it is. Clients other than browsers name none, or the server's own."""
+        """Whether an origin that --cors does not list literally may open a WebSocket.
+
+        Clients other than browsers name no origin, or the server's own.
+        """
         own = f"{'https' if request.secure else 'http'}://{request.headers.get('host', '')}".lower()
         origin = request.headers.get("origin", own).lower()
         # --cors demands a port, and browsers omit the default one.
-        return origin == own or self._rules.allows_origin(f"{origin}:{443 if origin.startswith('https:') else 80}")
+        default_port = 443 if origin.startswith("https:") else 80
+        return origin == own or self._rules.allows_origin(f"{origin}:{default_port}")
 
 
 class HeaderResponder:
@@ -129,7 +133,10 @@ class HeaderResponder:
 def host_name(host: str) -> str:
     """The Host header without its port. Source: etcd pkg/httputil GetHostname."""
     name, colon, port = host.rpartition(":")
-    if not colon or "]" in port or (":" in name and not (name.startswith("[") and name.endswith("]"))):
+    has_port = bool(colon) and "]" not in port
+    is_bracketed = name.startswith("[") and name.endswith("]")
+    is_bare_ipv6 = ":" in name and not is_bracketed
+    if not has_port or is_bare_ipv6:
         return host
     return name.removeprefix("[").removesuffix("]")
 

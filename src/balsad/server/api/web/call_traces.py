@@ -71,7 +71,7 @@ class CallTraces:
             name = f"grpc.Recv.{method.service}"
             family = self._families.setdefault(name, Family(name))
             family.methods.append(method)
-            method.time_calls(_both(method.observe, family, method.path), now)
+            method.time_calls(_chained_observer(method.observe, family, method.path), now)
 
     def pages(self) -> Mapping[str, Handler]:
         """The handlers by path, for a Mux."""
@@ -95,7 +95,9 @@ class CallTraces:
         responder.respond(OK, _HEADERS, page.encode())
 
 
-def _both(before: Callable[[float, bool], None] | None, family: Family, path: str) -> Callable[[float, bool], None]:
+def _chained_observer(
+    before: Callable[[float, bool], None] | None, family: Family, path: str
+) -> Callable[[float, bool], None]:
     """An observer of a method's calls that runs the previous observer, then adds the call to `family`."""
 
     def observe(seconds: float, failed: bool) -> None:
@@ -132,7 +134,8 @@ def _cell(text: str, link: str, count: int) -> str:
 def _calls(family: Family, bucket: int) -> list[str]:
     parts = [f'<hr />\n<h3>Family: {html.escape(family.name)}</h3>\n<table id="reqs">\n']
     parts.append("<tr><th>When</th><th>Elapsed&nbsp;(s)</th></tr>\n")
-    for ended, seconds, path, failed in reversed(family.buckets[bucket]) if bucket >= 0 else ():
+    calls = list(family.buckets[bucket]) if bucket >= 0 else []  # calls in progress are not listed
+    for ended, seconds, path, failed in reversed(calls):
         began = time.strftime("%Y/%m/%d %H:%M:%S", time.localtime(ended - seconds))
         description = html.escape(path) + (" (failed)" if failed else "")
         parts.append(f'<tr class="first"><td class="when">{began}</td><td class="elapsed">{seconds:.6f}</td>')

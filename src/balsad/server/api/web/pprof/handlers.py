@@ -23,7 +23,7 @@ from urllib.parse import parse_qs
 from balsad.server.api.web.pprof.cpu import CpuSampler
 from balsad.server.api.web.pprof.heap import heap_profile, heap_text
 from balsad.server.api.web.pprof.profile import Stack, ValueType, count_text, encode
-from balsad.server.api.web.pprof.stacks import strands
+from balsad.server.api.web.pprof.stacks import list_goroutines
 from balsad.server.api.web.responses import NOT_FOUND, OK, TEXT, Handler
 from balsad.server.transport.http import HttpRequest, HttpResponder
 from balsad.server.transport.task_set import TaskSet
@@ -35,7 +35,7 @@ _NOSNIFF: Final = {"X-Content-Type-Options": "nosniff"}
 _INT: Final = re.compile(r"[+-]?[0-9]{1,18}")
 _CONTENTIONS: Final = (ValueType("contentions", "count"), ValueType("delay", "nanoseconds"))
 
-_ABOUT: Final = {
+_DESCRIPTIONS: Final = {
     "allocs": "The same as heap: freed memory is not tracked",
     "block": "Empty: waits for locks are not measured",
     "cmdline": "The arguments the server was started with",
@@ -73,13 +73,13 @@ def _index(request: HttpRequest, responder: HttpResponder) -> None:
         else:
             handler(name, _number(request, "debug", 0), responder)
         return
-    counts = {"goroutine": len(strands()), "threadcreate": threading.active_count(), "allocs": 1, "heap": 1}
+    counts = {"goroutine": len(list_goroutines()), "threadcreate": threading.active_count(), "allocs": 1, "heap": 1}
     rows = "".join(
         f"<tr><td>{counts.get(profile, 0)}</td><td><a href='{profile}?debug=1'>{profile}</a></td></tr>\n"
-        for profile in _ABOUT
+        for profile in _DESCRIPTIONS
     )
     descriptions = "".join(
-        f"<li><div class=profile-name>{profile}:</div> {text}</li>\n" for profile, text in _ABOUT.items()
+        f"<li><div class=profile-name>{profile}:</div> {text}</li>\n" for profile, text in _DESCRIPTIONS.items()
     )
     body = f"""<html>
 <head>
@@ -108,41 +108,41 @@ def _index(request: HttpRequest, responder: HttpResponder) -> None:
 
 
 def _goroutine(name: str, debug: int, responder: HttpResponder) -> None:
-    all_strands = strands()
+    goroutines = list_goroutines()
     if debug >= 2:
         blocks = [
-            f"goroutine {number} [{strand.state}]:\n"
-            + "".join(f"{place.function}(...)\n\t{place.file}:{place.line} +0x0\n" for place in strand.stack)
-            for number, strand in enumerate(all_strands, 1)
+            f"goroutine {number} [{goroutine.state}]:\n"
+            + "".join(f"{place.function}(...)\n\t{place.file}:{place.line} +0x0\n" for place in goroutine.stack)
+            for number, goroutine in enumerate(goroutines, 1)
         ]
-        _text(responder, "\n".join(blocks))
+        _respond_text(responder, "\n".join(blocks))
         return
-    _counted(name, debug, [strand.stack for strand in all_strands], responder)
+    _respond_counts(name, debug, [goroutine.stack for goroutine in goroutines], responder)
 
 
 def _threads(name: str, debug: int, responder: HttpResponder) -> None:
     # The creator of a thread is not known, as for most threads in Go.
-    _counted(name, debug, [()] * threading.active_count(), responder)
+    _respond_counts(name, debug, [()] * threading.active_count(), responder)
 
 
-def _counted(name: str, debug: int, stacks: list[Stack], responder: HttpResponder) -> None:
+def _respond_counts(name: str, debug: int, stacks: list[Stack], responder: HttpResponder) -> None:
     if debug:
-        _text(responder, count_text(name, stacks))
+        _respond_text(responder, count_text(name, stacks))
         return
     counts: dict[Stack, tuple[int]] = {}
     for stack in stacks:
         counts[stack] = (counts.get(stack, (0,))[0] + 1,)
     kind = ValueType(name, "count")
-    _file(responder, name, encode(counts, (kind,), period=(kind, 1), time_ns=time.time_ns()))
+    _respond_file(responder, name, encode(counts, (kind,), period=(kind, 1), time_ns=time.time_ns()))
 
 
 def _contention(name: str, debug: int, responder: HttpResponder) -> None:
     if debug:
         title = "contention" if name == "block" else "mutex"
         sampling = "" if name == "block" else "sampling period=0\n"
-        _text(responder, f"--- {title}:\ncycles/second=1000000000\n{sampling}")
+        _respond_text(responder, f"--- {title}:\ncycles/second=1000000000\n{sampling}")
         return
-    _file(responder, name, encode({}, _CONTENTIONS, period=(_CONTENTIONS[0], 1), time_ns=time.time_ns()))
+    _respond_file(responder, name, encode({}, _CONTENTIONS, period=(_CONTENTIONS[0], 1), time_ns=time.time_ns()))
 
 
 def _heap(name: str, debug: int, responder: HttpResponder) -> None:
@@ -151,11 +151,11 @@ def _heap(name: str, debug: int, responder: HttpResponder) -> None:
         if debug:
             text = await asyncio.to_thread(heap_text)
             if not responder.closed:
-                _text(responder, text)
+                _respond_text(responder, text)
             return
         data = await asyncio.to_thread(heap_profile, "alloc_space" if name == "allocs" else "inuse_space")
         if not responder.closed:
-            _file(responder, name, data)
+            _respond_file(responder, name, data)
 
     _TASKS.start(respond(), "heap profile")
 
@@ -200,11 +200,11 @@ def _profile(sampler: CpuSampler, request: HttpRequest, responder: HttpResponder
 
 def _symbol(_request: HttpRequest, responder: HttpResponder) -> None:
     # Profiles contain their symbols. This response means: lookups are possible, but no address is known.
-    _text(responder, "num_symbols: 1\n")
+    _respond_text(responder, "num_symbols: 1\n")
 
 
 def _cmdline(_request: HttpRequest, responder: HttpResponder) -> None:
-    _text(responder, "\0".join(sys.argv))
+    _respond_text(responder, "\0".join(sys.argv))
 
 
 def _trace(_request: HttpRequest, responder: HttpResponder) -> None:
@@ -216,11 +216,11 @@ def _number(request: HttpRequest, name: str, otherwise: int) -> int:
     return int(given) if _INT.fullmatch(given) else otherwise
 
 
-def _text(responder: HttpResponder, text: str) -> None:
+def _respond_text(responder: HttpResponder, text: str) -> None:
     responder.respond(OK, {**TEXT, **_NOSNIFF}, text.encode("utf-8", "replace"))
 
 
-def _file(responder: HttpResponder, name: str, data: bytes) -> None:
+def _respond_file(responder: HttpResponder, name: str, data: bytes) -> None:
     responder.respond(OK, _file_headers(name), data)
 
 

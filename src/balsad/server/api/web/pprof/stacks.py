@@ -18,18 +18,15 @@ class Goroutine(NamedTuple):
     stack: Stack
 
 
-def strands() -> list[Goroutine]:
+def list_goroutines() -> list[Goroutine]:
     """The threads, this one first, then the tasks."""
     own = threading.get_ident()
     names = {thread.ident: thread.name for thread in threading.enumerate()}
     frames = sys._current_frames()
-    result = [
-        Goroutine(
-            f"{'running' if ident == own else 'waiting'}, thread {names.get(ident, ident)}",
-            stack_of(frames[ident]),
-        )
-        for ident in sorted(frames, key=lambda ident: ident != own)
-    ]
+    result = []
+    for ident in sorted(frames, key=lambda ident: ident != own):
+        state = "running" if ident == own else "waiting"
+        result.append(Goroutine(f"{state}, thread {names.get(ident, ident)}", stack_of(frames[ident])))
     current = asyncio.current_task()
     for task in asyncio.all_tasks():
         if task is not current:
