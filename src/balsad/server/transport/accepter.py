@@ -36,8 +36,8 @@ OUT_OF_DESCRIPTORS_REST_S: Final = 1.0
 KEEPALIVE_S: Final = 30
 """Seconds without data after which the kernel probes a connection."""
 
-_GONE: Final = frozenset((errno.ECONNABORTED, errno.EPROTO, errno.EPERM))
-_OUT_OF: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
+_CLIENT_GONE: Final = frozenset((errno.ECONNABORTED, errno.EPROTO, errno.EPERM))
+_OUT_OF_RESOURCES: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 
 
 class Accepter:
@@ -68,7 +68,7 @@ class Accepter:
         self._tls: dict[str, Any] = {}
         if tls is not None:
             self._tls = {"ssl": tls, "ssl_handshake_timeout": handshake_timeout_s}
-        self._rest: asyncio.TimerHandle | None = None
+        self._pause_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
         listening.setblocking(False)
         listening.listen(BACKLOG)
@@ -84,8 +84,8 @@ class Accepter:
         if self._is_closed:
             return
         self._is_closed = True
-        if self._rest is not None:
-            self._rest.cancel()
+        if self._pause_timer is not None:
+            self._pause_timer.cancel()
         else:
             self._loop.remove_reader(self._socket.fileno())
         self._socket.close()
@@ -105,9 +105,9 @@ class Accepter:
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in _GONE:
+                if error.errno in _CLIENT_GONE:
                     continue
-                if error.errno not in _OUT_OF:
+                if error.errno not in _OUT_OF_RESOURCES:
                     raise
                 log.warning("cannot accept connections; retrying", extra={"error": error})
                 self._pause(OUT_OF_DESCRIPTORS_REST_S)
@@ -142,10 +142,10 @@ class Accepter:
 
     def _pause(self, seconds: float) -> None:
         self._loop.remove_reader(self._socket.fileno())
-        self._rest = self._loop.call_later(seconds, self._resume)
+        self._pause_timer = self._loop.call_later(seconds, self._resume)
 
     def _resume(self) -> None:
-        self._rest = None
+        self._pause_timer = None
         self._loop.add_reader(self._socket.fileno(), self._accept)
         self._accept()
 

@@ -20,6 +20,7 @@ CONTENT_TYPE: Final = b"application/grpc"
 RESPONSE_BLOCK: Final = b"\x88\x0f\x10" + bytes((len(CONTENT_TYPE),)) + CONTENT_TYPE
 OK_BLOCK: Final = literal(b"grpc-status", b"0") + literal(b"grpc-message", b"")
 
+_GZIP_WBITS: Final = 31  # for zlib: the largest window, with gzip's header and trailer
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")  # surrogates represent bytes that are not UTF-8
 
 _UNIT_S: Final[dict[int, float]] = {
@@ -63,6 +64,7 @@ def percent_encode(text: str) -> bytes:
     raw = _SURROGATE.sub("\ufffd", text).encode()
     if raw.isalnum():
         return raw
+    # Printable ASCII except "%" (37) stays as it is; all other bytes are percent-encoded.
     return b"".join([bytes((byte,)) if 32 <= byte < 127 and byte != 37 else b"%%%02X" % byte for byte in raw])
 
 
@@ -127,7 +129,7 @@ def gunzip(data: bytes, size_max: int) -> bytes:
     """The content of a gzip stream, at most `size_max` + 1 bytes. Raises GzipError."""
     if not data:
         raise GzipError("EOF")
-    stream = zlib.decompressobj(wbits=31)
+    stream = zlib.decompressobj(wbits=_GZIP_WBITS)
     try:
         text = stream.decompress(data, size_max + 1)
     except zlib.error as error:
@@ -138,7 +140,7 @@ def gunzip(data: bytes, size_max: int) -> bytes:
 
 
 def gzip(data: bytes) -> bytes:
-    stream = zlib.compressobj(wbits=31)
+    stream = zlib.compressobj(wbits=_GZIP_WBITS)
     return stream.compress(data) + stream.flush()
 
 

@@ -107,7 +107,8 @@ class Http2Control(Http2Base):
         # A client may cancel all its calls, for example at their deadline, but not each as it sends it (rapid reset).
         is_immediate = stream_id == self.last_stream_id and self.last_stream_id > self.last_stream_id_before_read
         self.resets += 1
-        if is_immediate or 2 * self.resets > self.last_stream_id + 1:
+        has_more_resets_than_streams = 2 * self.resets > self.last_stream_id + 1  # a client uses only odd IDs
+        if is_immediate or has_more_resets_than_streams:
             self._count_nuisance()
         if stream is not None:
             self._remove(stream)

@@ -178,7 +178,7 @@ class Http2Exchange(Stream):
         if not self.recv_closed:
             self.connection.write_gathered()
 
-    def _head(self, status: int, headers: Mapping[str, str], length: int | None, is_all: bool) -> bytes:
+    def _head(self, status: int, headers: Mapping[str, str], length: int | None, ends_stream: bool) -> bytes:
         fields: list[tuple[bytes, bytes]] = []
         for name in sorted(headers):
             key = name.lower()
@@ -187,7 +187,7 @@ class Http2Exchange(Stream):
         if length is not None and has_body(status):
             fields.append((b"content-length", b"%d" % length))
         fields.append((b"date", formatdate(self.connection.server.wall_clock(), usegmt=True).encode()))
-        return header_frames(self.stream_id, status_field(status) + encode(fields), is_all)
+        return header_frames(self.stream_id, status_field(status) + encode(fields), ends_stream)
 
     def drop_received(self) -> None:
         if self.open_body is not None:

@@ -48,6 +48,9 @@ class Intake:
         """Connections whose stream windows are shrunk, in the order in which they are granted larger ones."""
         self._budget = budget
         self._limit_bytes = limit_bytes
+        self._low_bytes = limit_bytes // 8
+        self._tight_bytes = limit_bytes // 4
+        self._full_bytes = 3 * limit_bytes // 8
         self._reservations: dict[Stream, tuple[int, float]] = {}
         """The size of each granted window, and until when space is kept for it."""
         self._reserved_bytes = 0
@@ -72,12 +75,12 @@ class Intake:
         if self.is_tight:
             if size < 0:
                 self._budget.wake()
-        elif self.partial_bytes + self.delayed_bytes > self._limit_bytes >> 2:
+        elif self.partial_bytes + self.delayed_bytes > self._tight_bytes:
             self.is_tight = True
             self._budget.keep_polling()
 
     def _is_full(self) -> bool:
-        return self.partial_bytes + self.delayed_bytes > 3 * self._limit_bytes >> 3
+        return self.partial_bytes + self.delayed_bytes > self._full_bytes
 
     def after_read(self, connection: ChargedConnection, partial_before: int, delayed_before: int) -> None:
         """Throttle a connection if its read has added too much. The arguments are the totals before that read."""
@@ -113,7 +116,7 @@ class Intake:
 
     def advance(self) -> None:
         """Let clients send as much as there is space for."""
-        has_space = self.delayed_bytes <= self._limit_bytes >> 3
+        has_space = self.delayed_bytes <= self._low_bytes
         if self._throttled and not self._is_full():
             # One in each iteration: together they would overshoot.
             self._resume(next(iter(self._throttled)))
@@ -131,7 +134,7 @@ class Intake:
     def _grant_windows(self) -> None:
         """Grant windows to one stream of each connection in turn."""
         skipped = 0
-        while skipped < len(self.narrowed) and self.delayed_bytes + self._reserved_bytes <= self._limit_bytes >> 3:
+        while skipped < len(self.narrowed) and self.delayed_bytes + self._reserved_bytes <= self._low_bytes:
             connection = next(iter(self.narrowed))
             self.narrowed.move_to_end(connection)
             # While the intake is full, a connection must complete one message before it continues the next.
@@ -152,7 +155,7 @@ class Intake:
             self.end_reservation(stream)
         self._check_favored(now)
         self.advance()
-        is_low = self.partial_bytes + self.delayed_bytes <= self._limit_bytes >> 3
+        is_low = self.partial_bytes + self.delayed_bytes <= self._low_bytes
         if is_low and not self._throttled and not any(connection.starved for connection in self.narrowed):
             self.is_tight = False
             self._added.clear()
@@ -164,7 +167,7 @@ class Intake:
         connection = self._favored
         if connection is None:
             return
-        if self.delayed_bytes + self._reserved_bytes > self._limit_bytes >> 3 and connection.awaits_server:
+        if self.delayed_bytes + self._reserved_bytes > self._low_bytes and connection.awaits_server:
             self._favored_at = connection.last_read_at = now
         is_late = now - self._favored_at > TURN_S
         if self.partial_bytes <= self._limit_bytes or not connection.partial_bytes:

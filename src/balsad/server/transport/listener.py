@@ -58,7 +58,7 @@ class FirstBytes(asyncio.Protocol):
         self.peer_address = self.peer_address or address_text(transport.get_extra_info("peername"))
         self.is_inner = getattr(transport, "is_inner", False)
         is_refused = self.server.is_closed if self.is_inner else self.server.draining
-        if is_refused or not self._is_welcome():
+        if is_refused or not self._is_certificate_accepted():
             self.transport.abort()
             return
         self.transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH, low=WRITE_BUFFER_LOW)
@@ -142,7 +142,7 @@ class FirstBytes(asyncio.Protocol):
     def abort(self) -> None:
         self.transport.abort()
 
-    def _is_welcome(self) -> bool:
+    def _is_certificate_accepted(self) -> bool:
         """Whether the client's certificate, if any, is allowed and not revoked. Sets `peer_name`."""
         if self.tls is None:
             return True

@@ -93,7 +93,8 @@ def _key_and_expiry(der: bytes) -> tuple[bytes, int]:
     _serial, _algorithm, _issuer, validity, _subject, key, *_ = fields
     _, (tag, time) = children(validity)
     if tag == _UTC_TIME:
-        time = (b"19" if time >= b"50" else b"20") + time
+        century = b"19" if time >= b"50" else b"20"  # UTCTime has two digits for the years 1950 to 2049
+        time = century + time
     if len(time) < len("YYYYMMDDhhmmss"):
         raise DerError("invalid time")
     month, day, hour, minute, second = (int(time[at : at + 2]) for at in range(4, 14, 2))

@@ -32,8 +32,9 @@ _ALERTS: Final = {
     "CERTIFICATE_REVOKED": "revoked certificate",
 }
 """Go's texts for OpenSSL's alerts, where they differ."""
-_OURS: Final = 1
+_NAME_REFUSED_CODE: Final = 1
 """The verify code of a refused name, whose message is complete."""
+# Go's texts for OpenSSL's X509_V_ERR_* numbers.
 _VERIFY_CODES: Final = {
     2: UNKNOWN_AUTHORITY,
     7: UNKNOWN_AUTHORITY,
@@ -50,7 +51,7 @@ _VERIFY_CODES: Final = {
 def handshake_error(error: OSError) -> str:
     """Go's text for a client's failed handshake."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _refusal(error)
+        return _verification_error(error)
     if isinstance(error, ssl.SSLEOFError):
         return "unexpected EOF"
     if isinstance(error, ssl.SSLZeroReturnError):
@@ -66,7 +67,7 @@ def handshake_error(error: OSError) -> str:
 def dial_error(error: ssl.SSLError) -> str:
     """Go's text for a failed handshake with a server."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _refusal(error)
+        return _verification_error(error)
     # Pythons that set OP_IGNORE_UNEXPECTED_EOF, such as Debian's 3.11.2, report a closed connection as a zero return.
     if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
         return "EOF"
@@ -87,12 +88,12 @@ def connection_error(error: BaseException) -> str:
     return f"transport: {error}"
 
 
-def _refusal(error: ssl.SSLCertVerificationError) -> str:
+def _verification_error(error: ssl.SSLCertVerificationError) -> str:
     # An error that was not raised by `ssl` has neither code nor message.
     code, message = getattr(error, "verify_code", 0), str(getattr(error, "verify_message", error))
-    return (
-        message if code == _OURS else f"tls: failed to verify certificate: x509: {_VERIFY_CODES.get(code) or message}"
-    )
+    if code == _NAME_REFUSED_CODE:
+        return message
+    return f"tls: failed to verify certificate: x509: {_VERIFY_CODES.get(code) or message}"
 
 
 def _reason(error: ssl.SSLError) -> str:

@@ -37,9 +37,11 @@ def limits_of(tls: ServerTls) -> Iterator[str]:
     chain = readable(certificates_of(tls.cert_file))
     if relies_on_sha1(chain):
         yield SHA1_WARNING.format(tls.cert_file)
-    leaf = chain[:1]
-    if leaf and not leaf[0].rsa_bits and not (leaf[0].key_usage or _DIGITAL_SIGNATURE) & _DIGITAL_SIGNATURE:
-        yield "the certificate's key usage lacks digitalSignature: clients need TLS 1.3, older ones are refused"
+    if chain:
+        leaf = chain[0]
+        may_sign = not leaf.key_usage or leaf.key_usage & _DIGITAL_SIGNATURE
+        if not leaf.rsa_bits and not may_sign:
+            yield "the certificate's key usage lacks digitalSignature: clients need TLS 1.3, older ones are refused"
     if not tls.trusted_ca_file:
         return
     if any(0 < ca.rsa_bits < RSA_BITS_SAFE for ca in readable(certificates_of(tls.trusted_ca_file))):

@@ -22,7 +22,7 @@ class RenewedFiles:
 
     def __init__(self, cert_file: str, key_file: str, trusted_ca_file: str = "") -> None:
         self._paths = (cert_file, key_file, trusted_ca_file)
-        self._good = self._failed = self._stamp()
+        self._loaded_stamp = self._failed_stamp = self._stamp()
         self._failed_at = 0.0
 
     def renew(self, make: Callable[[], T]) -> T | None:
@@ -31,23 +31,24 @@ class RenewedFiles:
         During a renewal certificate and key may not match yet: then the caller continues with the old ones.
         """
         stamp = self._stamp()
-        if stamp == self._good:
+        if stamp == self._loaded_stamp:
             return None
         now = time.monotonic()
-        if stamp == self._failed and now - self._failed_at < AGAIN_S:
+        if stamp == self._failed_stamp and now - self._failed_at < AGAIN_S:
             return None
         try:
             renewed = make()
         except (OSError, ValueError) as error:
-            if stamp != self._failed:
+            if stamp != self._failed_stamp:
                 fields = {"cert-file": self._paths[0], "key-file": self._paths[1], "error": file_error(error)}
                 log.warning("cannot use the renewed certificate, keeping the previous one", extra=fields)
-            self._failed, self._failed_at = stamp, now
+            self._failed_stamp, self._failed_at = stamp, now
             return None
-        self._good = stamp
+        self._loaded_stamp = stamp
         return renewed
 
     def _stamp(self) -> tuple[int, ...]:
+        """A value that changes when any of the files is modified, replaced or removed."""
         parts: list[int] = []
         for path in self._paths:
             try:
