@@ -95,10 +95,10 @@ class _SharedResponse:
         """All events, encoded once for each form."""
         if prev_kv:
             if self._with_prev is None:
-                self._with_prev = _events(self.events, prev_kv=True)
+                self._with_prev = _encode_events(self.events, prev_kv=True)
             return self._with_prev
         if self._without_prev is None:
-            self._without_prev = _events(self.events, prev_kv=False)
+            self._without_prev = _encode_events(self.events, prev_kv=False)
         return self._without_prev
 
 
@@ -178,7 +178,7 @@ class Broadcast:
             if watcher.takes_all and watcher.next_revision <= first:
                 rest = shared.for_all(prev_kv=watcher.wants_prev_kv)
             else:
-                rest = _events(_chosen(shared.events, watcher), prev_kv=watcher.wants_prev_kv)
+                rest = _encode_events(_wanted_events(shared.events, watcher), prev_kv=watcher.wants_prev_kv)
             if rest and not watcher.stream.admit(len(rest)):
                 self._ranges.remove(watcher)
                 watcher.stream.pause(watcher)
@@ -240,14 +240,7 @@ class Ranges:
             if broadcast.may_take(watcher):
                 self._join(broadcast, watcher)
                 if broadcast.has_response and not watcher.is_confirmed:
-                    watcher.is_confirmed = True
-                    header = rpc_pb2.ResponseHeader(revision=watcher.next_revision)
-                    if not watcher.next_revision:
-                        # It wants new events: those of earlier revisions that are still to come are not sent to it.
-                        watcher.next_revision = max(broadcast.next_revision, watcher.request_header.revision + 1)
-                        header.CopyFrom(watcher.request_header)
-                        header.revision = watcher.next_revision - 1
-                    watcher.respond(header.SerializeToString(), CREATED)
+                    _confirm_joined(watcher, broadcast)
                 return
         broadcast = Broadcast(self, watcher.watched_range, watcher.next_revision)
         broadcasts[broadcast] = None
@@ -276,7 +269,8 @@ class Ranges:
             return
         wanted = min([watcher.next_revision for watcher in broadcast.receivers])
         for other in self._broadcasts.get(broadcast.watched_range, ()):
-            if other is not broadcast and other.has_response and other.is_synced and 0 < other.next_revision <= wanted:
+            is_current = other.has_response and other.is_synced and other.next_revision > 0
+            if other is not broadcast and is_current and other.next_revision <= wanted:
                 for watcher in list(broadcast.receivers):
                     self.remove(watcher)
                     self._join(other, watcher)
@@ -311,14 +305,26 @@ class Ranges:
         return watches
 
 
-def _chosen(events: list[Any], watcher: Watcher) -> list[Any]:
+def _confirm_joined(watcher: Watcher, broadcast: Broadcast) -> None:
+    """Send the "created" response to a watcher that has joined a running broadcast."""
+    watcher.is_confirmed = True
+    header = rpc_pb2.ResponseHeader(revision=watcher.next_revision)
+    if not watcher.next_revision:
+        # It wants new events: those of earlier revisions that are still to come are not sent to it.
+        watcher.next_revision = max(broadcast.next_revision, watcher.request_header.revision + 1)
+        header.CopyFrom(watcher.request_header)
+        header.revision = watcher.next_revision - 1
+    watcher.respond(header.SerializeToString(), CREATED)
+
+
+def _wanted_events(events: list[Any], watcher: Watcher) -> list[Any]:
     hidden = {kv_pb2.Event.PUT} if watcher.hides_puts else set()
     if watcher.hides_deletes:
         hidden.add(kv_pb2.Event.DELETE)
     return [event for event in events if event.kv.mod_revision >= watcher.next_revision and event.type not in hidden]
 
 
-def _events(events: list[Any], *, prev_kv: bool) -> bytes:
+def _encode_events(events: list[Any], *, prev_kv: bool) -> bytes:
     """Encode events as the `events` field of a response."""
     out = rpc_pb2.WatchResponse(events=events)
     if not prev_kv:

@@ -90,7 +90,7 @@ class KvProxy:
             except CompactedError:
                 metrics.proxy_cache_hits.inc()
                 raise
-            if cached is not None and not (self._is_ordered and _revision(cached) < self._returned_revision):
+            if cached is not None and not self._breaks_order(cached):
                 metrics.proxy_cache_hits.inc()
                 call.respond(cached)
                 return
@@ -107,13 +107,17 @@ class KvProxy:
                 namespace.leave(response.kvs)
                 reply = response.SerializeToString()
             self._cache.add(cache_key, key, stop, revision, reply)
-            self._count()
+            self._update_cache_metric()
             return reply
 
         if self._is_ordered:
             self._forward_in_order(call, message, done)
         else:
             self._forward(call, message, done)
+
+    def _breaks_order(self, response: bytes) -> bool:
+        """Whether responses must be ordered, and this one is older than one that was already returned."""
+        return self._is_ordered and _revision(response) < self._returned_revision
 
     def _put(self, call: Call, message: bytes, request: rpc_pb2.PutRequest) -> None:
         key, namespace = request.key, self._namespace
@@ -166,13 +170,13 @@ class KvProxy:
             # The compares may have shown that a cached value is outdated.
             for compare in request.compare:
                 self._cache.invalidate(compare.key, compare.range_end)
-            self._learn(token, request.success if response.succeeded else request.failure, response.responses)
-            self._count()
+            self._update_cache(token, request.success if response.succeeded else request.failure, response.responses)
+            self._update_cache_metric()
             return reply
 
         self._forward(call, message, done)
 
-    def _learn(self, token: bytes, operations: Any, responses: Any) -> None:
+    def _update_cache(self, token: bytes, operations: Any, responses: Any) -> None:
         """Update the cache for the operations of a txn."""
         for operation, response in zip(operations, responses, strict=False):
             kind = operation.WhichOneof("request")
@@ -193,7 +197,7 @@ class KvProxy:
                 for compare in inner.compare:
                     self._cache.invalidate(compare.key, compare.range_end)
                 branch = inner.success if inner_response.succeeded else inner.failure
-                self._learn(token, branch, inner_response.responses)
+                self._update_cache(token, branch, inner_response.responses)
 
     def _compact(self, call: Call, message: bytes, request: rpc_pb2.CompactionRequest) -> None:
         def done(response: bytes) -> bytes:
@@ -251,9 +255,9 @@ class KvProxy:
 
     def _invalidate(self, key: bytes, stop: bytes) -> None:
         self._cache.invalidate(key, stop)
-        self._count()
+        self._update_cache_metric()
 
-    def _count(self) -> None:
+    def _update_cache_metric(self) -> None:
         """Update the metric of cached responses."""
         self._metrics.proxy_cache_keys.set(len(self._cache))
 

@@ -43,7 +43,7 @@ class LeasedKeys:
         self._written: Counter[Range] = Counter()
         """Single keys of the writes in progress, with the number of writes of each."""
         self._written_ranges: Counter[Range] = Counter()
-        self._resting: OrderedDict[bytes, float] = OrderedDict()
+        self._paused_until: OrderedDict[bytes, float] = OrderedDict()
         """Keys that are not leased again before the given time."""
 
     def __len__(self) -> int:
@@ -57,17 +57,17 @@ class LeasedKeys:
 
     def is_written(self, key: bytes) -> bool:
         """Whether a write of the key is in progress."""
-        return (key, b"") in self._written or any(_has(key_range, key) for key_range in self._written_ranges)
+        return (key, b"") in self._written or any(_contains(key_range, key) for key_range in self._written_ranges)
 
     def may_lease(self, key: bytes, now: float) -> bool:
-        return self._resting.get(key, 0.0) <= now and not self.is_written(key)
+        return self._paused_until.get(key, 0.0) <= now and not self.is_written(key)
 
     def rest(self, key: bytes, now: float) -> None:
         """Do not lease the key for a while."""
-        self._resting[key] = now + REST_S
-        self._resting.move_to_end(key)
-        while next(iter(self._resting.values())) <= now:
-            self._resting.popitem(last=False)
+        self._paused_until[key] = now + REST_S
+        self._paused_until.move_to_end(key)
+        while next(iter(self._paused_until.values())) <= now:
+            self._paused_until.popitem(last=False)
 
     # Values.
 
@@ -133,7 +133,7 @@ class LeasedKeys:
         """The leased keys of a range."""
         first, end = key_range
         if end:
-            return [key for key in self._leased if _has(key_range, key)]
+            return [key for key in self._leased if _contains(key_range, key)]
         return [first] if first in self._leased else []
 
     def _forget(self, leased: LeasedKey) -> None:
@@ -144,6 +144,6 @@ class LeasedKeys:
             leased.body = None
 
 
-def _has(key_range: Range, key: bytes) -> bool:
+def _contains(key_range: Range, key: bytes) -> bool:
     first, end = key_range
     return first <= key and (end == b"\0" or key < end)

@@ -70,7 +70,7 @@ class Leasing:
         self._keys = LeasedKeys()
         self._watches = MemberWatches(upstream, _ANONYMOUS)
         self._watched: dict[bytes, MemberWatch] = {}
-        self._acquired: dict[bytes, int] = {}
+        self._acquiring: dict[bytes, int] = {}
         """Keys that are being leased, with the revision at which another proxy requested their release."""
         self._released: WeakValueDictionary[bytes, asyncio.Event] = WeakValueDictionary()
         """Events for which writes wait, by leasing keys of other proxies."""
@@ -113,7 +113,7 @@ class Leasing:
             return
         leased = self._keys.get(key)
         if leased is None:
-            if request.serializable or not self._keys.may_lease(key, self._now()) or key in self._acquired:
+            if request.serializable or not self._keys.may_lease(key, self._now()) or key in self._acquiring:
                 self._ask_member(call, message, done)
             else:
                 self._acquire(call, message, key, done)
@@ -151,12 +151,12 @@ class Leasing:
 
     def _acquire(self, call: Call, message: bytes, key: bytes, done: Done) -> None:
         """Read the key and lease it, unless another proxy does, or the key has a lease and may expire."""
-        self._acquired[key] = 0
+        self._acquiring[key] = 0
         lease_id = self._session.lease_id
         leasing_key, _ = self._leasing_range(key, b"")
 
         def on_response(status: Status, reply: bytes) -> None:
-            wanted_at = self._acquired.pop(key)
+            wanted_at = self._acquiring.pop(key)
             if status.code != OK:
                 # The lease may be gone, or the store full. Clients can read anyway.
                 self._keys.rest(key, self._now())
@@ -202,6 +202,7 @@ class Leasing:
             self._give_up(surplus)
 
     def _keep(self, key: bytes, leased: Any, changes: int, read: rpc_pb2.RangeResponse) -> None:
+        """Cache the value of a leased key, unless the key has an etcd lease and may expire."""
         if any(pair.lease for pair in read.kvs):
             return
         revision = read.header.revision
@@ -290,8 +291,8 @@ class Leasing:
         elif pair.value != REVOKE:
             return
         key = self._data_key(pair.key)
-        if key in self._acquired:
-            self._acquired[key] = pair.mod_revision
+        if key in self._acquiring:
+            self._acquiring[key] = pair.mod_revision
         created = self._created(key)
         is_about_own_key = 0 < created < pair.mod_revision
         if is_about_own_key:

@@ -47,7 +47,7 @@ class LeasingSession:
         self._on_event = on_event
         self._on_end = on_end
         self._valid_until = 0.0
-        self._doubt = asyncio.Event()
+        self._check_requested = asyncio.Event()
         self._tasks = TaskSet()
 
     def start(self) -> None:
@@ -64,7 +64,7 @@ class LeasingSession:
 
     def doubt(self) -> None:
         """Check now whether the lease still exists."""
-        self._doubt.set()
+        self._check_requested.set()
 
     async def _run(self) -> None:
         last_error = ""
@@ -134,8 +134,8 @@ class LeasingSession:
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
-                    await self._doubt.wait()
-            self._doubt.clear()
+                    await self._check_requested.wait()
+            self._check_requested.clear()
             sent_at = loop.time()
             try:
                 response = await self._client.lease.keep_alive_once(self.lease_id, timeout=ASK_S)

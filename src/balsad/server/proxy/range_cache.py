@@ -20,7 +20,7 @@ RESPONSES_MAX: Final = 2048
 BYTES_MAX: Final = 64 << 20
 ENTRY_BYTES_MAX: Final = 1 << 20
 
-Question = tuple[bytes, bytes]
+CacheKey = tuple[bytes, bytes]
 """The key of the cache: the client's token, and the encoded RangeRequest."""
 
 
@@ -35,59 +35,60 @@ class _CacheEntry(NamedTuple):
 
 class RangeCache:
     def __init__(self) -> None:
-        self._kept: OrderedDict[Question, _CacheEntry] = OrderedDict()
+        self._entries: OrderedDict[CacheKey, _CacheEntry] = OrderedDict()
         self._bytes = 0
-        self._ranges: IntervalTree[dict[Question, None]] = IntervalTree()
+        self._ranges: IntervalTree[dict[CacheKey, None]] = IntervalTree()
         self._compacted = -1
 
     def __len__(self) -> int:
-        return len(self._kept)
+        return len(self._entries)
 
-    def get(self, question: Question, revision: int) -> bytes | None:
+    def get(self, cache_key: CacheKey, revision: int) -> bytes | None:
         """The cached response, if any. Raises: CompactedError for a revision that is known to be compacted."""
         if 0 < revision < self._compacted:
-            self._forget(question)
+            self._forget(cache_key)
             raise CompactedError
-        kept = self._kept.get(question)
-        if kept is None:
+        entry = self._entries.get(cache_key)
+        if entry is None:
             return None
-        self._kept.move_to_end(question)
-        return kept.response
+        self._entries.move_to_end(cache_key)
+        return entry.response
 
-    def add(self, question: Question, key: bytes, end: bytes, revision: int, response: bytes) -> None:
+    def add(self, cache_key: CacheKey, key: bytes, end: bytes, revision: int, response: bytes) -> None:
         """Cache a response; `revision` is the requested one, 0 for the present."""
-        size = len(response) + len(question[0]) + len(question[1])
+        token, request = cache_key
+        size = len(response) + len(token) + len(request)
         if (0 < revision <= self._compacted) or size > ENTRY_BYTES_MAX:
             return
-        self._forget(question)
-        self._kept[question] = _CacheEntry(response, key, end, not revision, size)
+        self._forget(cache_key)
+        self._entries[cache_key] = _CacheEntry(response, key, end, not revision, size)
         self._bytes += size
         if not revision:
-            questions = self._ranges.get(key, end)
-            if questions is None:
-                self._ranges.insert(key, end, {question: None})
+            cache_keys = self._ranges.get(key, end)
+            if cache_keys is None:
+                self._ranges.insert(key, end, {cache_key: None})
             else:
-                questions[question] = None
-        while len(self._kept) > RESPONSES_MAX or self._bytes > BYTES_MAX:
-            self._forget(next(iter(self._kept)))
+                cache_keys[cache_key] = None
+        while len(self._entries) > RESPONSES_MAX or self._bytes > BYTES_MAX:
+            self._forget(next(iter(self._entries)))
 
     def invalidate(self, key: bytes, end: bytes) -> None:
         """Remove cached responses for a changed range."""
-        for questions in self._ranges.intersect(key, end):
-            for question in list(questions):
-                self._forget(question)
+        for cache_keys in self._ranges.intersect(key, end):
+            for cache_key in list(cache_keys):
+                self._forget(cache_key)
 
     def compact(self, revision: int) -> None:
         self._compacted = max(self._compacted, revision)
 
-    def _forget(self, question: Question) -> None:
-        kept = self._kept.pop(question, None)
-        if kept is None:
+    def _forget(self, cache_key: CacheKey) -> None:
+        entry = self._entries.pop(cache_key, None)
+        if entry is None:
             return
-        self._bytes -= kept.size
-        if kept.is_present:
-            questions = self._ranges.get(kept.key, kept.end)
-            if questions is not None:
-                questions.pop(question, None)
-                if not questions:
-                    self._ranges.remove(kept.key, kept.end)
+        self._bytes -= entry.size
+        if entry.is_present:
+            cache_keys = self._ranges.get(entry.key, entry.end)
+            if cache_keys is not None:
+                cache_keys.pop(cache_key, None)
+                if not cache_keys:
+                    self._ranges.remove(entry.key, entry.end)

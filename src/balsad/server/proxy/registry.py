@@ -32,23 +32,23 @@ class Registry:
         self._prefix = namespace.prefix + prefix.encode("utf-8", "surrogateescape")
         self._address = address
         self._ttl_s = ttl_s
-        self._found: dict[bytes, tuple[str, str]] = {}
+        self._proxies: dict[bytes, tuple[str, str]] = {}  # address and name, by key
         self._tasks = TaskSet()
 
     @property
     def members(self) -> Mapping[str, str]:
         """Names of the proxies by their addresses."""
-        return dict(self._found.values())
+        return dict(self._proxies.values())
 
     def start(self) -> None:
         for work in (self._keep_registered, self._watch):
-            self._tasks.start(self._for_ever(work), "registry")
+            self._tasks.start(self._repeat(work), "registry")
 
     def close(self) -> None:
         """Stop. The key stays until its lease ends, so a restarted proxy stays in the list."""
         self._tasks.stop()
 
-    async def _for_ever(self, work: Callable[[], Coroutine[None, None, None]]) -> None:
+    async def _repeat(self, work: Callable[[], Coroutine[None, None, None]]) -> None:
         while True:
             try:
                 await work()
@@ -72,9 +72,9 @@ class Registry:
 
     async def _watch(self) -> None:
         reply = await self._client.kv.get(self._prefix, prefix=True, serializable=True)
-        self._found.clear()
+        self._proxies.clear()
         for pair in reply.kvs:
-            self._learn(pair.key, pair.value)
+            self._record_proxy(pair.key, pair.value)
         watcher = self._client.watch.watch(
             self._prefix, prefix=True, revision=reply.header.revision + 1, require_leader=False, verify_history=False
         )
@@ -82,13 +82,13 @@ class Registry:
             async for response in watcher:
                 for event in response.events:
                     if event.type == Event.DELETE:
-                        self._found.pop(event.kv.key, None)
+                        self._proxies.pop(event.kv.key, None)
                     else:
-                        self._learn(event.kv.key, event.kv.value)
+                        self._record_proxy(event.kv.key, event.kv.value)
         finally:
             watcher.cancel()
 
-    def _learn(self, key: bytes, value: bytes) -> None:
+    def _record_proxy(self, key: bytes, value: bytes) -> None:
         try:
             parsed = json.loads(value)
             address, name = parsed["Addr"], json.loads(parsed["Metadata"])["name"]
@@ -96,4 +96,4 @@ class Registry:
             _log.warning("unmarshal endpoint update failed", extra={"key": key.decode("utf-8", "backslashreplace")})
             return
         if isinstance(address, str) and isinstance(name, str):
-            self._found[key] = address, name
+            self._proxies[key] = address, name

@@ -87,7 +87,7 @@ async def serve(settings: Settings) -> None:
             await _listen_for_metrics(monitoring, settings)
         _log.info("started gRPC proxy", extra={"address": settings.listen_address})
         notify()
-        await loop.create_future()
+        await loop.create_future()  # never completes
     finally:
         syncing.cancel()
         handlers.close()

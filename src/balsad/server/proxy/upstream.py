@@ -177,8 +177,8 @@ class ForwardedStream:
     def __init__(self, upstream: Upstream, call: Call) -> None:
         self._upstream = upstream
         self._call = call
-        self._early: list[bytes] = []
-        self._early_bytes = 0
+        self._buffered: list[bytes] = []  # messages that arrived before the stream to the member was open
+        self._buffered_bytes = 0
         self._is_half_closed = False
         self._stream: Stream | None = None
         self._wire: Wire | None = None
@@ -194,9 +194,9 @@ class ForwardedStream:
             return
         stream, wire = self._stream, self._wire
         if stream is None or wire is None:
-            self._early.append(message)
-            self._early_bytes += len(message)
-            unsent = self._early_bytes
+            self._buffered.append(message)
+            self._buffered_bytes += len(message)
+            unsent = self._buffered_bytes
         else:
             stream.send(message)
             wire.flush_soon()
@@ -229,9 +229,9 @@ class ForwardedStream:
             return
         self._wire = wire
         self._stream = stream = wire.connection.open(call.headers.path, metadata_of(call), Receiver(self, call))
-        for message in self._early:
+        for message in self._buffered:
             stream.send(message)
-        self._early.clear()
+        self._buffered.clear()
         if self._is_half_closed:
             stream.finish()
         wire.flush_soon()
@@ -253,12 +253,12 @@ class ForwardedStream:
 class Receiver:
     """The member's end of a ForwardedStream."""
 
-    def __init__(self, passage: ForwardedStream, call: Call) -> None:
-        self._passage = passage
+    def __init__(self, forwarded: ForwardedStream, call: Call) -> None:
+        self._forwarded = forwarded
         self._call = call
 
     def on_message(self, data: bytes) -> None:
-        self._passage.on_response(data)
+        self._forwarded.on_response(data)
 
     def on_end(self, status: Status) -> None:
         if status.code == OK:

@@ -80,8 +80,10 @@ class ClusterFile:
 class Director:
     """Knows the endpoints; `run` keeps them fresh until it is cancelled."""
 
-    def __init__(self, config: ServerConfig, asker: PeerClient, file: ClusterFile, peer_urls: Sequence[str]) -> None:
-        self._asker = asker
+    def __init__(
+        self, config: ServerConfig, peer_client: PeerClient, file: ClusterFile, peer_urls: Sequence[str]
+    ) -> None:
+        self._peer_client = peer_client
         self._file = file
         self._peer_urls = list(peer_urls)
         self._failure_wait_s = config.proxy_failure_wait_ms / 1000
@@ -103,7 +105,7 @@ class Director:
             await asyncio.sleep(wait_s)
 
     def failed(self, endpoint: Endpoint) -> None:
-        """Do not use an endpoint that did not respond for a while."""
+        """Mark an endpoint that did not respond as unavailable, for --proxy-failure-wait."""
         if not endpoint.is_available:
             return
         endpoint.is_available = False
@@ -117,14 +119,14 @@ class Director:
 
     async def _refresh(self) -> None:
         try:
-            cluster = await self._asker.get_cluster_from_peers(self._peer_urls)
+            cluster = await self._peer_client.get_cluster_from_peers(self._peer_urls)
         except PeerRequestError as error:
             fields = {"peer-urls": self._peer_urls, "error": error}
             _log.warning("failed to get cluster from remote peers", extra=fields)
             self._endpoints = []
             return
         peer_urls = sorted(url for member in cluster.members for url in member.peer_urls)
-        self._keep(peer_urls)
+        self._store_peer_urls(peer_urls)
         endpoints = []
         for text in sorted(url for member in cluster.members for url in member.client_urls):
             try:
@@ -137,7 +139,7 @@ class Director:
             self._has_found = True
             _log.info("endpoints found", extra={"endpoints": [str(endpoint.url) for endpoint in endpoints]})
 
-    def _keep(self, peer_urls: list[str]) -> None:
+    def _store_peer_urls(self, peer_urls: list[str]) -> None:
         """Store the peer URLs in the cluster file, and use them from now on if that succeeds."""
         fields: dict[str, Any] = {"from": self._peer_urls, "to": peer_urls}
         try:

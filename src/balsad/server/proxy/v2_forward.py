@@ -29,11 +29,11 @@ WHOLE_BYTES_MAX: Final = 1 << 20
 """A response of a known length up to this is passed on in one piece."""
 _log = get_logger(__name__)
 # Headers of one connection, not of the message. Source: RFC 2616, 13.5.1.
-_ONE_HOP: Final = frozenset(
+_HOP_BY_HOP: Final = frozenset(
     ("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te", "trailers")
     + ("transfer-encoding", "upgrade")
 )
-_OURS: Final = frozenset(("host", "content-length"))
+_SET_BY_PROXY: Final = frozenset(("host", "content-length"))
 _SERVICE_UNAVAILABLE: Final = 503
 _BAD_GATEWAY: Final = 502
 _NOT_IMPLEMENTED: Final = 501
@@ -120,7 +120,9 @@ class Forwarder:
             response_reader = ResponseReader()
             body = b""
             try:
-                head = request_head(request.method, request.target, url.address, _sent(request), len(request.body))
+                head = request_head(
+                    request.method, request.target, url.address, _forwarded_headers(request), len(request.body)
+                )
                 connection.write(head)
                 connection.write(request.body)
                 async with asyncio.timeout(self._write_timeout_s):
@@ -143,8 +145,11 @@ class Forwarder:
         connection: ClientConnection,
         responder: HttpResponder,
     ) -> None:
+        """Pass on a response whose head and first `body` bytes are read: whole if it is small, else as it arrives."""
         headers = {
-            _canonical(name): value for name, value in response_reader.headers.items() if name not in _ONE_HOP | _OURS
+            _canonical(name): value
+            for name, value in response_reader.headers.items()
+            if name not in _HOP_BY_HOP | _SET_BY_PROXY
         }
         length = response_reader.headers.get("content-length", "")
         if method == "HEAD":
@@ -205,8 +210,10 @@ async def _writable(responder: HttpResponder) -> None:
     await freed.wait()
 
 
-def _sent(request: HttpRequest) -> dict[str, str]:
-    headers = {_canonical(name): value for name, value in request.headers.items() if name not in _ONE_HOP | _OURS}
+def _forwarded_headers(request: HttpRequest) -> dict[str, str]:
+    headers = {
+        _canonical(name): value for name, value in request.headers.items() if name not in _HOP_BY_HOP | _SET_BY_PROXY
+    }
     host, colon, _ = request.peer_address.rpartition(":")
     if colon:
         before = request.headers.get("x-forwarded-for")

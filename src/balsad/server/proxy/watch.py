@@ -160,7 +160,8 @@ class WatchStream:
             self._reject(header=rpc_pb2.ResponseHeader(), cancel_reason=reason)
             return
         key, end = create.key, create.range_end
-        if end and end <= key and end != b"\0":
+        is_empty_range = end not in (b"", b"\0") and end <= key
+        if is_empty_range:
             self._reject()
             return
         watcher = Watcher(self, (self._token, key, end), self._next_id, create, pending.request_header)
