@@ -36,14 +36,38 @@ def check(config: ServerConfig, *, advertise_unset: bool = False) -> None:
         config.listen_ui_urls,
     ):
         _check_bind(urls)
-    for url in config.listen_ui_urls:
+    _check_ui_urls(config.listen_ui_urls)
+    _check_advertised("--initial-advertise-peer-urls", config.initial_advertise_peer_urls)
+    if not advertise_unset:
+        _check_advertised("--advertise-client-urls", config.advertise_client_urls)
+    _check_bootstrap_flags(config)
+    _check_timing(config.heartbeat_interval_ms, config.election_timeout_ms)
+    if advertise_unset:
+        raise ConfigError(UNSET_ADVERTISE_URLS)
+    if config.auto_compaction_mode not in ("", PERIODIC, REVISION):
+        raise ConfigError(f"unknown auto-compaction-mode {quote_go(config.auto_compaction_mode)}")
+    if config.enable_lease_checkpoint_persist and not config.enable_lease_checkpoint:
+        raise ConfigError(
+            "setting experimental-enable-lease-checkpoint-persist requires experimental-enable-lease-checkpoint"
+        )
+    if config.compact_hash_check_time_s <= 0:
+        interval = format_seconds(config.compact_hash_check_time_s)
+        raise ConfigError(f"--experimental-compact-hash-check-time must be >0 (set to {interval})")
+    if config.enable_distributed_tracing:
+        _check_tracing(config)
+    check_tls_versions(config.tls_min_version, config.tls_max_version, config.cipher_suites)
+
+
+def _check_ui_urls(urls: tuple[Url, ...]) -> None:
+    for url in urls:
         if url.is_unix:
             raise ConfigError(f"--listen-ui-urls accepts only http and https URLs ({url})")
         if not url.is_secure and not is_loopback(url.host):
             raise ConfigError(f"--listen-ui-urls exposes all keys, so a non-local address requires https: {url}")
-    _check_advertised("--initial-advertise-peer-urls", config.initial_advertise_peer_urls)
-    if not advertise_unset:
-        _check_advertised("--advertise-client-urls", config.advertise_client_urls)
+
+
+def _check_bootstrap_flags(config: ServerConfig) -> None:
+    """Check that the flags name at most one source of the initial cluster, and that it is complete."""
     if config.initial_cluster_state not in (NEW, EXISTING):
         raise ConfigError(f"unexpected clusterState {quote_go(config.initial_cluster_state)}")
     bootstraps = (config.discovery, config.initial_cluster, config.discovery_srv, config.discovery_endpoints)
@@ -71,21 +95,6 @@ def check(config: ServerConfig, *, advertise_unset: bool = False) -> None:
         raise ConfigError("both --discovery-token and --discovery-endpoints must be set")
     if not all(config.discovery_endpoints):
         raise ConfigError("--discovery-endpoints must not contain empty endpoints")
-    _check_timing(config.heartbeat_interval_ms, config.election_timeout_ms)
-    if advertise_unset:
-        raise ConfigError(UNSET_ADVERTISE_URLS)
-    if config.auto_compaction_mode not in ("", PERIODIC, REVISION):
-        raise ConfigError(f"unknown auto-compaction-mode {quote_go(config.auto_compaction_mode)}")
-    if config.enable_lease_checkpoint_persist and not config.enable_lease_checkpoint:
-        raise ConfigError(
-            "setting experimental-enable-lease-checkpoint-persist requires experimental-enable-lease-checkpoint"
-        )
-    if config.compact_hash_check_time_s <= 0:
-        interval = format_seconds(config.compact_hash_check_time_s)
-        raise ConfigError(f"--experimental-compact-hash-check-time must be >0 (set to {interval})")
-    if config.enable_distributed_tracing:
-        _check_tracing(config)
-    check_tls_versions(config.tls_min_version, config.tls_max_version, config.cipher_suites)
 
 
 def _check_tracing(config: ServerConfig) -> None:

@@ -100,7 +100,7 @@ _GROUPS: Final[dict[str, tuple[str, str, _Keys]]] = {
 }
 """By the name of a group: the prefix of its fields, the Go struct that error messages name, and its keys."""
 # The names that etcd's error messages use for these, where they differ.
-_COMPLAINT_NAMES: Final = {
+_NAMES_IN_ERRORS: Final = {
     "advertise-client-urls": "advertise-peer-urls",
     "proxy": "proxyFlag",
     "discovery-fallback": "discovery-fallback flag",
@@ -150,19 +150,19 @@ def _read_key(key: str, value: object, file: ConfigFile) -> None:
         return
     flag = _BY_KEY.get(name)
     if flag is None:
-        file.skipped.append(f"{key} is not a valid key{_remedy(name)}")
+        file.skipped.append(f"{key} is not a valid key{_unknown_key_hint(name)}")
         return
     if value is None:
         return
     if flag.kind is LEVEL and isinstance(value, float):
         value = str(value)  # `etcd-level: 3.6`, without quotes, is a number to YAML
     decoded = _decode(value, flag.kind.go_type, f"struct field configYAML.{name} of type {flag.kind.go_type}")
-    settled = _convert_value(name, flag.kind, decoded)
-    if settled is not None:
-        file.changes[flag.field] = settled
+    converted = _convert_value(name, flag.kind, decoded)
+    if converted is not None:
+        file.changes[flag.field] = converted
 
 
-def _remedy(name: str) -> str:
+def _unknown_key_hint(name: str) -> str:
     """A hint to append to the warning about an unknown key: where it belongs, or a similar key. May be empty."""
     groups = [group for group, (_, _, keys) in _GROUPS.items() if name in keys]
     if groups:
@@ -184,7 +184,8 @@ def _read_group(value: object, group: tuple[str, str, _Keys], path: tuple[str, .
     for inner in sorted(value, key=str):
         below = (*path, str(inner).lower())
         name = ".".join(below[1:])
-        if any(key.startswith(f"{name}.") for key in keys):
+        is_subgroup = any(key.startswith(f"{name}.") for key in keys)
+        if is_subgroup:
             if value[inner] is not None:
                 _read_group(value[inner], group, below, file)
         elif name not in keys:
@@ -217,7 +218,7 @@ def _convert_value(name: str, kind: Kind, decoded: Value) -> Value | None:
     try:
         return kind.parse(decoded)
     except ValueError as problem:
-        raise FileValueError(f"unexpected error setting up {_COMPLAINT_NAMES.get(name, name)}: {problem}") from None
+        raise FileValueError(f"unexpected error setting up {_NAMES_IN_ERRORS.get(name, name)}: {problem}") from None
 
 
 _LIMITS: Final = {
@@ -229,6 +230,7 @@ _LIMITS: Final = {
 
 
 def _decode(value: object, go_type: str, where: str) -> Value:
+    """The value, if Go's JSON decoder accepts it as `go_type`. Raises: ConfigError, which names the field `where`."""
     if go_type == "bool" and isinstance(value, bool):
         return value
     if go_type == "string" and isinstance(value, str):

@@ -52,8 +52,16 @@ def read_environment(environ: Mapping[str, str], given: set[str]) -> Environment
                 {"variable-name": flag.variable, "variable-value": text},
             )
         )
+    if version:
+        used.add(VERSION.variable)  # already reported
+    _report_unused(environ, used, shadowed, result)
+    return result
+
+
+def _report_unused(environ: Mapping[str, str], used: set[str], shadowed: set[str], result: EnvironmentFlags) -> None:
+    """Warn of unknown variables. Stop at the first `shadowed` one, whose flag is also on the command line."""
     for variable, text in environ.items():
-        if variable in used or (variable == VERSION.variable and version):
+        if variable in used:
             continue
         if variable in shadowed:
             result.notes.append(
@@ -65,9 +73,8 @@ def read_environment(environ: Mapping[str, str], given: set[str]) -> Environment
                 )
             )
             result.conflict = True
-            return result
+            return
         if variable.startswith(PREFIX):
             result.notes.append(
                 Note("warn", "unrecognized environment variable", {"environment-variable": f"{variable}={text}"})
             )
-    return result

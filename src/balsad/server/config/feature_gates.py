@@ -29,7 +29,7 @@ _SINCE_3_7: Final = ("PriorityRequest", "FastLeaseKeepAlive")
 _ALL: Final = {"AllAlpha": _ALPHA, "AllBeta": _BETA}
 
 
-def _named(text: str) -> dict[str, bool]:
+def _parse_gates(text: str) -> dict[str, bool]:
     """The gates that `text` names, and whether they are on. Raises: ConfigError."""
     gates: dict[str, bool] = {}
     for part in filter(None, text.split(",")):
@@ -50,22 +50,23 @@ def gated_fields(text: str) -> dict[str, Value]:
 
     Raises: ConfigError.
     """
-    named = _named(text)
+    named = _parse_gates(text)
     fields: dict[str, Value] = {}
     for group, gates in _ALL.items():
         if group in named:
             fields.update(dict.fromkeys(gates.values(), named[group]))
     fields.update({field: named[name] for name, field in {**_ALPHA, **_BETA}.items() if name in named})
-    fields.pop("", None)
+    fields.pop("", None)  # of a gate that sets no field
     return fields
 
 
 def gate_states(config: ServerConfig, minor: int) -> list[tuple[str, str, bool]]:
     """Name, stage and whether it is on, of every gate that etcd 3.`minor` has."""
-    named = _named(config.feature_gates)
+    named = _parse_gates(config.feature_gates)
     states = [(name, name.removeprefix("All").upper(), named.get(name, False)) for name in _ALL]
     for stage, gates in (("ALPHA", _ALPHA), ("BETA", _BETA)):
         for name, field in gates.items():
             if name not in _SINCE_3_7 or minor >= 7:
-                states.append((name, stage, bool(getattr(config, field)) if field else named.get(name, False)))
+                is_on = bool(getattr(config, field)) if field else named.get(name, False)
+                states.append((name, stage, is_on))
     return states

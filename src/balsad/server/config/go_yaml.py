@@ -49,7 +49,7 @@ def _load(data: bytes) -> YamlFile:
         if not loader.check_node():
             return YamlFile(None)
         node = loader.get_node()
-        result = YamlFile(None, _repeated(node))
+        result = YamlFile(None, _duplicate_keys(node))
         # Construct only now, because construction copies merged keys into their mapping.
         result.value = loader.construct_document(node)
         if loader.check_node():
@@ -62,7 +62,7 @@ def _load(data: bytes) -> YamlFile:
         loader.dispose()
 
 
-def _repeated(node: yaml.Node | None) -> list[str]:
+def _duplicate_keys(node: yaml.Node | None) -> list[str]:
     """Keys that a mapping has twice."""
     if not isinstance(node, yaml.MappingNode):
         return []
@@ -75,7 +75,7 @@ def _repeated(node: yaml.Node | None) -> list[str]:
                 f"line {line} gives {key.value} again, after line {lines[name]}: only the last value is used"
             )
         lines[name] = line
-        warnings += _repeated(value)
+        warnings += _duplicate_keys(value)
     return warnings
 
 
@@ -105,9 +105,13 @@ class _Loader(yaml.SafeLoader):
     def scan_to_next_token(self) -> None:
         """Also skip tabs, except where a tab would be indentation."""
         super().scan_to_next_token()
-        while self.peek() == "\t" and (self.flow_level or not self.allow_simple_key or self._ends_blank()):
+        while self.peek() == "\t" and not self._is_at_indentation():
             self.forward()
             super().scan_to_next_token()
+
+    def _is_at_indentation(self) -> bool:
+        """Whether whitespace here would indent a key: outside brackets, with more than a comment after it."""
+        return not self.flow_level and self.allow_simple_key and not self._ends_blank()
 
     def _ends_blank(self) -> bool:
         """Whether nothing but a comment follows on this line."""

@@ -47,7 +47,7 @@ _DEFAULT_NAME_IS_RISKY: Final = (
     "it isn't recommended to use default name, please set a value for --name. "
     "Note that etcd might run into issue when multiple members have the same default name"
 )
-_LEASE_TIMES_GET_LOST: Final = (
+_CHECKPOINTS_NOT_PERSISTED: Final = (
     "Detected that checkpointing is enabled without persistence. "
     "Consider enabling experimental-enable-lease-checkpoint-persist"
 )
@@ -124,14 +124,15 @@ def load(arguments: list[str], environ: Mapping[str, str], default_host: Default
         return loaded
     if config is not None:
         if config.enable_lease_checkpoint and not config.enable_lease_checkpoint_persist:
-            loaded.notes.append(Note("warn", _LEASE_TIMES_GET_LOST))
+            loaded.notes.append(Note("warn", _CHECKPOINTS_NOT_PERSISTED))
         loaded.config = _fill_derived_settings(config, default_host, loaded)
     return loaded
 
 
 def _stage_problem(stage: str, level: str) -> str:
     """The error for this value of `--v2-deprecation` at a level that was set; empty if it is valid."""
-    return 'invalid value "not-yet"' if stage == "not-yet" and level in LEVELS and not LEVELS[level].has_v2 else ""
+    lacks_v2 = level in LEVELS and not LEVELS[level].has_v2
+    return 'invalid value "not-yet"' if stage == "not-yet" and lacks_v2 else ""
 
 
 def _check_value(name: str, text: str) -> None:
@@ -228,6 +229,7 @@ def _may_be_proxy(config: ServerConfig) -> bool:
 
 
 def _with_gates(changes: Changes) -> Changes:
+    """The changes plus the fields that --feature-gates sets. A field's own flag takes precedence."""
     gates = changes.get("feature_gates", "")
     assert isinstance(gates, str)
     return {**gated_fields(gates), **changes} if gates else changes

@@ -225,7 +225,9 @@ class ServerConfig:
     @property
     def level(self) -> Level:
         """The member's level: the etcd release whose protocol and behaviour it emulates."""
-        return LEVELS[(self.found_level or LEVEL_3_5.name) if self.etcd_level == AUTO else self.etcd_level]
+        if self.etcd_level == AUTO:
+            return LEVELS[self.found_level or LEVEL_3_5.name]
+        return LEVELS[self.etcd_level]
 
     def at_level(self, level: Level) -> ServerConfig:
         """This configuration at another level, with that level's defaults."""
@@ -241,9 +243,9 @@ class ServerConfig:
     @property
     def refuses_v2_content(self) -> bool:
         """Whether the member refuses to start if the v2 tree contains anything but membership data."""
-        return self.v2_deprecation != "write-only-skip-check" and (
-            not self.level.has_v2 or self.v2_deprecation != "not-yet"
-        )
+        if self.v2_deprecation == "write-only-skip-check":
+            return False
+        return not self.level.has_v2 or self.v2_deprecation != "not-yet"
 
     @property
     def serves_v2(self) -> bool:
