@@ -71,7 +71,10 @@ class _Ranges:
             if is_empty_range(key, end):
                 # Such a range cannot be granted, but a stored role may have one.
                 continue
-            stop = b"" if end == OPEN_END else end or key + b"\0"
+            if end == OPEN_END:
+                stop = b""
+            else:
+                stop = end or key + b"\0"  # without an end, the key alone
             starts_new_range = not self._starts or (self._stops[-1] != b"" and self._stops[-1] < key)
             if starts_new_range:
                 self._starts.append(key)

@@ -93,7 +93,7 @@ class AuthStore:
         self.revision = int.from_bytes(stored or b"", "big")
         self._forget_grants()
         if self.revision == 0:
-            self._bump()
+            self._next_revision()
         self._switch(backend.get(schema.AUTH, schema.AUTH_ENABLED) == b"\x01")
 
     # On and off.
@@ -111,7 +111,7 @@ class AuthStore:
         if _ROOT_ROLE not in root.roles:
             raise RootRoleNotExistError
         self._backend.put(schema.AUTH, schema.AUTH_ENABLED, b"\x01")
-        self._switch(True)
+        self._switch(enabled=True)
         return True
 
     def disable(self) -> bool:
@@ -119,8 +119,8 @@ class AuthStore:
         if not self.enabled:
             return False
         self._backend.put(schema.AUTH, schema.AUTH_ENABLED, b"\x00")
-        self._bump()
-        self._switch(False)
+        self._next_revision()
+        self._switch(enabled=False)
         return True
 
     def _switch(self, enabled: bool) -> None:
@@ -155,7 +155,7 @@ class AuthStore:
         if not user.has_no_password:
             user.password = self._chosen_password(name, password, hashed_password)
         self._put_user(user)
-        self._bump()
+        self._next_revision()
 
     def delete_user(self, name: str) -> list[str]:
         """Delete a user; returns the roles that it had. Raises: InvalidAuthMgmtError, UserNotFoundError."""
@@ -163,7 +163,7 @@ class AuthStore:
             raise InvalidAuthMgmtError
         user = self._existing_user(name)
         self._backend.delete(schema.AUTH_USERS, encode_name(name))
-        self._bump()
+        self._next_revision()
         self.tokens.invalidate_user(name)
         return list(map(_text, user.roles))
 
@@ -175,11 +175,12 @@ class AuthStore:
         else:
             user.password = self._chosen_password(name, password, hashed_password)
         self._put_user(user)
-        self._bump()
+        self._next_revision()
         self.tokens.invalidate_user(name)
         return list(map(_text, user.roles))
 
     def _chosen_password(self, name: str, password: str, hashed_password: str) -> bytes:
+        """The password hash to store for a request. Raises: UnknownError if `hashed_password` is not base64."""
         if password and not hashed_password:
             # An entry of an older etcd has the plain password, which each member hashes with the same salt.
             seed = hashlib.sha256(encode_name(name) + self.revision.to_bytes(8, "big")).digest()
@@ -200,7 +201,7 @@ class AuthStore:
             return False
         user.roles = sorted([*user.roles, encode_name(role)])
         self._put_user(user)
-        self._bump()
+        self._next_revision()
         return True
 
     def revoke_role(self, name: str, role: str) -> None:
@@ -211,7 +212,7 @@ class AuthStore:
         if not _drop_role(user, role):
             raise RoleNotGrantedError
         self._put_user(user)
-        self._bump()
+        self._next_revision()
 
     def user_roles(self, name: str) -> list[str]:
         """The roles of a user. Raises: UserNotFoundError."""
@@ -230,7 +231,7 @@ class AuthStore:
         if self._role(name) is not None:
             raise RoleAlreadyExistError
         self._put_role(auth_pb2.Role(name=encode_name(name)))
-        self._bump()
+        self._next_revision()
 
     def delete_role(self, name: str) -> None:
         """Delete a role, also from all users. Raises: InvalidAuthMgmtError, RoleNotFoundError."""
@@ -241,7 +242,7 @@ class AuthStore:
         for user in self._all(schema.AUTH_USERS, decode_user):
             if _drop_role(user, name):
                 self._put_user(user)
-        self._bump()
+        self._next_revision()
 
     def grant_permission(self, name: str, permission: auth_pb2.Permission | None) -> None:
         """Grant a permission to a role. Raises: PermissionNotGivenError, InvalidAuthMgmtError, RoleNotFoundError."""
@@ -254,7 +255,7 @@ class AuthStore:
         permissions = list(role.keyPermission)
         insert_permission(permissions, new)
         self._put_role(auth_pb2.Role(name=role.name, keyPermission=permissions))
-        self._bump()
+        self._next_revision()
 
     def revoke_permission(self, name: str, key: bytes, range_end: bytes) -> None:
         """Revoke a permission of a role. Raises: RoleNotFoundError, PermissionNotGrantedError."""
@@ -267,7 +268,7 @@ class AuthStore:
         if len(kept) == len(role.keyPermission):
             raise PermissionNotGrantedError
         self._put_role(auth_pb2.Role(name=role.name, keyPermission=kept))
-        self._bump()
+        self._next_revision()
 
     def role_permissions(self, name: str) -> list[auth_pb2.Permission]:
         """The permissions of a role. Raises: RoleNotFoundError."""
@@ -400,7 +401,7 @@ class AuthStore:
 
     # Rows of the backend.
 
-    def _bump(self) -> None:
+    def _next_revision(self) -> None:
         self.revision += 1
         self._backend.put(schema.AUTH, schema.AUTH_REVISION, self.revision.to_bytes(8, "big"))
         self._forget_grants()
