@@ -181,16 +181,17 @@ class Cluster:
 
         Source: etcd SyncLearnerPromotionIfNeeded (3.5.22).
         """
-        healed: list[Member] = []
+        promoted: list[Member] = []
         if self._tree is not None and self._buckets is not None:
-            in_tree = self._tree.load()[0]
-            for member_id, member in sorted(self._buckets.load()[0].items()):
+            in_tree, _ = self._tree.load()
+            in_buckets, _ = self._buckets.load()
+            for member_id, member in sorted(in_buckets.items()):
                 known = in_tree.get(member_id)
                 if known is not None and member.is_learner and not known.is_learner:
                     member = dataclasses.replace(member, is_learner=False)
                     self._buckets.save(member)
-                    healed.append(member)
-        return healed
+                    promoted.append(member)
+        return promoted
 
     def remove_zombies(self) -> list[Member]:
         """Remove members from the buckets that are not in the tree any more; returns them.
@@ -200,8 +201,9 @@ class Cluster:
         """
         zombies: list[Member] = []
         if self._tree is not None and self._buckets is not None:
-            in_tree = self._tree.load()[0]
-            for member_id, member in sorted(self._buckets.load()[0].items()):
+            in_tree, _ = self._tree.load()
+            in_buckets, _ = self._buckets.load()
+            for member_id, member in sorted(in_buckets.items()):
                 if member_id not in in_tree:
                     self._buckets.remove(member_id)
                     zombies.append(member)
@@ -217,7 +219,8 @@ class Cluster:
         """All members in the buckets by ascending id. After a restart these may be newer than the tree."""
         if self._buckets is None:
             return self.members()
-        return [member for _, member in sorted(self._buckets.load()[0].items())]
+        in_buckets, _ = self._buckets.load()
+        return [member for _, member in sorted(in_buckets.items())]
 
     def voters(self) -> list[Member]:
         return [member for member in self.members() if not member.is_learner]
@@ -258,7 +261,8 @@ class Cluster:
         # now, and there may be a new learner. But a voter in the tree is no learner any more, see
         # `promote_in_buckets_as_in_tree`, and a removed member does not exist any more, see `remove_zombies`.
         settled = {member_id for member_id, member in self._members.items() if not member.is_learner} | self._removed
-        later = [member for member_id, member in self._buckets.load()[0].items() if member_id not in settled]
+        in_buckets, _ = self._buckets.load()
+        later = [member for member_id, member in in_buckets.items() if member_id not in settled]
         _check_learners(later, self.learners_max)
 
     # Changes by applied entries.

@@ -55,7 +55,8 @@ def check_add(voters: list[Member], *, is_learner: bool, connections: Connection
     if not is_learner:
         started = sum(voter.is_started for voter in voters)
         # A cluster of one member may always grow, as after a restore.
-        if not (started == 1 and len(voters) == 1) and started < _quorum(len(voters) + 1):
+        is_single_member = started == 1 and len(voters) == 1
+        if not is_single_member and started < _quorum(len(voters) + 1):
             raise MemberNotEnoughStartedError
     # The new member counts as down. Up to 3.5.29 all voters had to be connected,
     # which forbade replacing a broken one.
@@ -77,7 +78,7 @@ def check_remove(voters: list[Member], target: Member | None, target_id: int, *,
         # It is not part of the active quorum, so removing it cannot lose the quorum.
         return
     # The other connected members must be a quorum of the remaining voters.
-    if connections.stable_count(voters) - 1 < 1 + (len(voters) - 1) // 2:
+    if connections.stable_count(voters) - 1 < _quorum(len(voters) - 1):
         raise UnhealthyError
 
 
