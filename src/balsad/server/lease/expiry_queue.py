@@ -42,7 +42,8 @@ class ExpiryQueue:
         if entry is None or deadline < entry:
             self._entries[lease_id] = deadline
             heappush(self._heap, (deadline, lease_id))
-            if len(self._heap) > 2 * len(self._deadlines) + 64:
+            is_mostly_outdated = len(self._heap) > 2 * len(self._deadlines) + 64
+            if is_mostly_outdated:
                 self._rebuild()
 
     def remove(self, lease_id: int) -> None:

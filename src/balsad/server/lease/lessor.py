@@ -61,7 +61,7 @@ class LeaseExpiredError(Exception):
 class Lease:
     """A lease. `expiry` is inf unless this lessor is primary; `remaining_ttl_s` is from the last checkpoint, or 0."""
 
-    __slots__ = ("expiry", "id", "is_on_its_way", "keys", "remaining_ttl_s", "ttl_s")
+    __slots__ = ("expiry", "has_pending_checkpoint", "id", "keys", "remaining_ttl_s", "ttl_s")
 
     def __init__(self, lease_id: int, ttl_s: int, remaining_ttl_s: int = 0) -> None:
         self.id = lease_id
@@ -69,7 +69,7 @@ class Lease:
         self.remaining_ttl_s = remaining_ttl_s
         self.expiry = inf
         self.keys: set[bytes] = set()
-        self.is_on_its_way = False  # a checkpoint that is proposed, but not applied yet
+        self.has_pending_checkpoint = False  # a checkpoint that is proposed, but not applied yet
 
     def lifetime_s(self) -> int:
         """The TTL that the lease gets at its next refresh."""
@@ -290,7 +290,7 @@ class Lessor:
         lease = self._leases.get(lease_id)
         # A pending checkpoint would be applied after the renewal. (etcd checks only applied checkpoints, and loses such
         # a renewal at the next election.)
-        return lease is not None and lease.expiry > now and (lease.remaining_ttl_s > 0 or lease.is_on_its_way)
+        return lease is not None and lease.expiry > now and (lease.remaining_ttl_s > 0 or lease.has_pending_checkpoint)
 
     def lookup(self, lease_id: int) -> Lease | None:
         return self._leases.get(lease_id)
@@ -340,7 +340,8 @@ class Lessor:
             return
         ids = list(map(by_key.pop, held))
         lease = self._leases.get(ids[0])
-        if lease is not None and ids.count(ids[0]) == len(ids):
+        have_one_lease = ids.count(ids[0]) == len(ids)
+        if lease is not None and have_one_lease:
             lease.keys.difference_update(held)
             self._record_leaving(ids[0], held)
             return
@@ -374,7 +375,7 @@ class Lessor:
         leases = self._leases.values()
         base = now + extend_s
         for lease in leases:
-            lease.is_on_its_way = False
+            lease.has_pending_checkpoint = False
             remaining_ttl_s = lease.remaining_ttl_s
             lease.expiry = base + (remaining_ttl_s if remaining_ttl_s > 0 else lease.ttl_s)
         if len(leases) >= self._revokes_per_second:
@@ -409,7 +410,7 @@ class Lessor:
         if lease is None:
             return
         lease.remaining_ttl_s = remaining_ttl_s
-        lease.is_on_its_way = False
+        lease.has_pending_checkpoint = False
         if self.persist_checkpoints:
             self._persist(lease)
         if self.is_primary:
@@ -434,7 +435,7 @@ class Lessor:
             remaining_ttl_s = ceil(lease.expiry - now)
             # A lease renewed within this second needs no checkpoint now. (etcd never makes another one for it.)
             if remaining_ttl_s < lease.ttl_s:
-                lease.is_on_its_way = True
+                lease.has_pending_checkpoint = True
                 due.append((lease_id, remaining_ttl_s))
         return due
 
