@@ -144,9 +144,10 @@ def encode_view(view: NodeView, prefix: str = "") -> str:
 def _leaf(view: NodeView, prefix: str) -> str:
     """A node without children."""
     key = view.key.removeprefix(prefix)
-    if view.value is not None and key and view.modified_index and view.created_index and not view.expires_ns:
-        # The common case: a file without a TTL.
-        if not view.ttl_s and not view.is_dir:
+    is_permanent_file = not (view.is_dir or view.expires_ns or view.ttl_s)
+    if is_permanent_file:
+        # The common case, formatted in one step if no field is omitted.
+        if view.value is not None and key and view.modified_index and view.created_index:
             return (
                 f'{{"key":{go_json.quote(key)},"value":{go_json.quote(view.value)},'
                 f'"modifiedIndex":{view.modified_index},"createdIndex":{view.created_index}}}'

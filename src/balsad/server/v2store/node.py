@@ -99,7 +99,7 @@ def _fill(top: NodeView, node: Node, *, recursive: bool, in_order: bool, now_ns:
         assert directory.children is not None
         nodes: list[NodeView] = []
         for name, child in directory.children.items():
-            if name[:1] == "_":
+            if name[:1] == "_":  # hidden
                 continue
             if child.children is None and child.expires_ns == PERMANENT:
                 nodes.append(NodeView(child.path, child.modified_index, child.created_index, value=child.value))
@@ -165,7 +165,8 @@ class TtlHeap:
         entry = TtlEntry(node)
         node.ttl_entry = entry
         self._live += 1
-        if len(self._entries) > 2 * self._live + 64:
+        is_mostly_dead = len(self._entries) > 2 * self._live + 64
+        if is_mostly_dead:
             self._entries = [queued for queued in self._entries if queued.node is not None]
             heapq.heapify(self._entries)
         heapq.heappush(self._entries, entry)

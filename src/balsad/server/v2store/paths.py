@@ -10,7 +10,8 @@ import posixpath
 
 def clean(path: str) -> str:
     """`/` and `path` joined and cleaned: no empty part, no `.`, no `..`, no slash at the end."""
-    if path[:1] == "/" and "//" not in path and "/." not in path and (path[-1] != "/" or path == "/"):
+    is_clean = path[:1] == "/" and "//" not in path and "/." not in path and (path[-1] != "/" or path == "/")
+    if is_clean:
         return path
     return posixpath.normpath("/" + path.lstrip("/"))
 

@@ -78,7 +78,7 @@ class RecoveryJob:
 
     def __init__(self, data: bytes) -> None:
         self._text = data.decode("utf-8", "replace")
-        self._place = 0
+        self._position = 0
         self._heap = TtlHeap()
         # The directories that are open, the root first; none before it was found and when all is read.
         self._open: list[Node] = []
@@ -95,7 +95,7 @@ class RecoveryJob:
         if not self._read_some(count):
             return False
         # The root is followed by a comma and the rest of the object.
-        rest = self._text[self._place :]
+        rest = self._text[self._position :]
         self._text = ""
         self._read_rest(_parse("{" + rest.removeprefix(",")))
         return True
@@ -118,11 +118,11 @@ class RecoveryJob:
         self._root = root = _parse_node(match.groups(), None, self._heap)
         root.children = {}
         self._open = [root]
-        self._place = match.end()
+        self._position = match.end()
 
     def _read_some(self, count: int) -> bool:
         """Read `count` nodes or a few more; returns whether the root is complete."""
-        text, place, heap, directories = self._text, self._place, self._heap, self._open
+        text, place, heap, directories = self._text, self._position, self._heap, self._open
         read_child = _CHILD.match
         while directories:
             char = text[place : place + 1]
@@ -134,7 +134,7 @@ class RecoveryJob:
                 directories.pop()
                 continue
             if count <= 0:
-                self._place = place
+                self._position = place
                 return False
             if char == ",":
                 place += 1
@@ -153,7 +153,7 @@ class RecoveryJob:
                 node.children = {}
                 directories.append(node)
             count -= 1
-        self._place = place
+        self._position = place
         return True
 
     def _broken(self, place: int) -> SavedStoreError:

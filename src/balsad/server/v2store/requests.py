@@ -76,10 +76,10 @@ def is_request(data: bytes) -> bool:
     """
     try:
         tag, pos = read_uvarint(data, 0)
-        if tag == 0x08:
+        if tag == 0x08:  # field 1, the id
             _, pos = read_uvarint(data, pos)
             tag, pos = read_uvarint(data, pos)
-        if tag != 0x12:
+        if tag != 0x12:  # field 2, the method
             return False
         size, pos = read_uvarint(data, pos)
     except WireError:
@@ -152,9 +152,9 @@ def request_in(data: bytes) -> Request | None:
 
 def is_of_clients(request: Request) -> bool:
     """Whether it is a client's request, which crashes etcd 3.6; others are about members or the cluster version."""
-    return request.method != "PUT" or not (
-        request.path == _VERSION_PATH or _ATTRIBUTES_PATH.fullmatch(request.path) is not None
-    )
+    if request.method != "PUT":
+        return True
+    return request.path != _VERSION_PATH and _ATTRIBUTES_PATH.fullmatch(request.path) is None
 
 
 def encode_request(request: Request) -> bytes:

@@ -132,7 +132,7 @@ class SaveJob:
             parts.append("null}" if children is None else "{}}")
             return
         parts.append("{")
-        if len(children) > _SORTED_AT_ONCE and _goes_by_characters(children):
+        if len(children) > _SORTED_AT_ONCE and _sorts_like_bytes(children):
             # This list is not shared.
             self._sort = MergeSort(list(children))
             names: Iterator[str] = iter(())
@@ -141,6 +141,7 @@ class SaveJob:
         self._open.append(_Directory(node, names))
 
     def _sort_names(self, sort: MergeSort[str], count: int) -> int:
+        """Continue sorting the innermost directory's names. Returns the cost, as a number of nodes."""
         count = max(1, min(count, _SORTED_AT_ONCE))
         if sort.step(count):
             self._sort = None
@@ -176,7 +177,7 @@ class SaveJob:
         return True
 
 
-def _goes_by_characters(names: Iterable[str]) -> bool:
+def _sorts_like_bytes(names: Iterable[str]) -> bool:
     """Whether the names have the same order by characters as by bytes.
 
     This is so for all text without invalid UTF-8.

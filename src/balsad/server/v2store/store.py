@@ -214,7 +214,7 @@ class Store:
             value = node.value
         index = self.current_index + 1
         prev = node.view(now_ns)
-        self._let_keep(node)
+        self._copy_for_saves(node)
         if not node.is_dir:
             # A directory keeps its modified index: like etcd 3.4; 3.5 fails here with code 300.
             node.value = value
@@ -243,13 +243,13 @@ class Store:
         """Give a file a new value and TTL if it has that value and index ("" and 0 match all). Raises V2Error."""
         path = self._writable(path, events.COMPARE_AND_SWAP)
         try:
-            node = self._comparable(path, prev_value, prev_index)
+            node = self._matching_file(path, prev_value, prev_index)
         except V2Error:
             self._count(events.COMPARE_AND_SWAP, ok=False)
             raise
         self.current_index += 1
         prev = node.view(now_ns)
-        self._let_keep(node)
+        self._copy_for_saves(node)
         if not refresh:
             node.value = value
         node.modified_index = self.current_index
@@ -268,7 +268,8 @@ class Store:
             self._refuse(ROOT_READ_ONLY, "/")
         return path
 
-    def _comparable(self, path: str, prev_value: str, prev_index: int) -> Node:
+    def _matching_file(self, path: str, prev_value: str, prev_index: int) -> Node:
+        """The file at `path`, if it has that value and index. Raises V2Error."""
         node = self._find(path)
         if node.is_dir:
             self._refuse(NOT_FILE, path)
@@ -312,7 +313,7 @@ class Store:
             raise
         # From here on etcd counts a success, even for an error.
         self._count(events.COMPARE_AND_DELETE, ok=True)
-        node = self._comparable(path, prev_value, prev_index)
+        node = self._matching_file(path, prev_value, prev_index)
         self.current_index += 1
         prev = node.view(now_ns)
         view = NodeView(path, self.current_index, node.created_index)
@@ -372,7 +373,7 @@ class Store:
             child = node.children.get(name)
             if child is None:
                 child = Node(paths.join(node.path, name), self.current_index + 1, node, is_dir=True)
-                self._let_keep_children(node)
+                self._copy_children_for_saves(node)
                 node.children[name] = child
             elif child.children is None:
                 self._refuse(NOT_DIR, child.path)
@@ -415,19 +416,19 @@ class Store:
                 self._refuse(NOT_FILE, path)
             self.ttl_heap.remove(existing)
         node = Node(path, index, directory, value="" if is_dir else value, is_dir=is_dir, expires_ns=expires_ns)
-        self._let_keep_children(directory)
+        self._copy_children_for_saves(directory)
         directory.children[name] = node
         if expires_ns != PERMANENT:
             self.ttl_heap.push(node)
         self.current_index = index
         return Event(action, node.view(now_ns), etcd_index=index)
 
-    def _let_keep(self, node: Node) -> None:
+    def _copy_for_saves(self, node: Node) -> None:
         """Let the saves in progress copy a node before it changes."""
         for save in self.saves:
             save.keep(node)
 
-    def _let_keep_children(self, directory: Node) -> None:
+    def _copy_children_for_saves(self, directory: Node) -> None:
         """Let the saves in progress copy a directory's list of children before it changes."""
         for save in self.saves:
             save.keep_children(directory)
@@ -442,10 +443,11 @@ class Store:
     def _remove(self, node: Node, event: Event) -> None:
         """Remove `node` with all nodes below it, and notify their watchers."""
         assert node.parent is not None and node.parent.children is not None
-        self._let_keep_children(node.parent)
+        self._copy_children_for_saves(node.parent)
         del node.parent.children[node.name]
         hub, heap = self.hub, self.ttl_heap
-        if node.children and not (hub.is_idle() and len(heap) == 0):
+        has_watchers_or_ttls = not hub.is_idle() or len(heap) > 0
+        if node.children and has_watchers_or_ttls:
 
             def forget(removed: Node) -> None:
                 hub.notify_path(event, removed.path, deleted=True)

@@ -147,7 +147,8 @@ class WatcherHub:
         if not is_own_path and paths.is_hidden(path, event.node.key):
             return
         for watcher in watchers[:]:
-            if not (watcher.is_recursive or is_own_path or deleted) or event.index < watcher.since_index:
+            is_concerned = watcher.is_recursive or is_own_path or deleted
+            if not is_concerned or event.index < watcher.since_index:
                 continue
             if len(watcher.events) >= PENDING_MAX:
                 self.remove(watcher)
