@@ -41,9 +41,9 @@ class AuditFile:
         """Number of lost lines."""
         self._now = Stamps(time.time).now
         self._queue: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-        self._given = 0  # bytes queued; updated only by the event loop
-        self._taken = 0  # bytes written; updated only by the thread
-        self._gap = 0  # lines lost since the last queued line
+        self._queued_bytes = 0  # bytes queued; updated only by the event loop
+        self._written_bytes = 0  # bytes written; updated only by the thread
+        self._unreported_lost = 0  # lines lost since the last queued line
         self._is_failure_logged = False
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="audit log", daemon=True)
@@ -52,22 +52,22 @@ class AuditFile:
     @property
     def waiting(self) -> int:
         """Bytes that are not written yet."""
-        return self._given - self._taken
+        return self._queued_bytes - self._written_bytes
 
     def write(self, lines: bytes, count: int) -> None:
         """Queue `count` whole lines; returns at once."""
         if self.waiting + len(lines) > self._waiting_max:
             self._lose(count)
             return
-        if self._gap:
-            lines = b'{"time":"%b","lost":%d}\n%b' % (self._now(), self._gap, lines)
-            self._gap = 0
-        self._given += len(lines)
+        if self._unreported_lost:
+            lines = b'{"time":"%b","lost":%d}\n%b' % (self._now(), self._unreported_lost, lines)
+            self._unreported_lost = 0
+        self._queued_bytes += len(lines)
         self._queue.put(lines)
 
     def _lose(self, count: int) -> None:
         self.lost.inc(count)
-        self._gap += count
+        self._unreported_lost += count
         self._log_failure("the write queue is full")
 
     def _log_failure(self, reason: str) -> None:
@@ -96,7 +96,8 @@ class AuditFile:
             while size < PIECE_MAX and not self._queue.empty():
                 pieces.append(self._queue.get())
                 size += len(pieces[-1])
-            if not self._write(b"".join(pieces)) or (self._closing.is_set() and self._queue.empty()):
+            is_written = self._write(b"".join(pieces))
+            if not is_written or (self._closing.is_set() and self._queue.empty()):
                 break
             self._closing.wait(GATHER_S)
         self._file.close()
@@ -113,8 +114,8 @@ class AuditFile:
                     return False
                 continue
             at += written
-            self._taken += written
-        if self._is_failure_logged and not self._gap:
+            self._written_bytes += written
+        if self._is_failure_logged and not self._unreported_lost:
             self._is_failure_logged = False
             log.warning("resumed writing the audit log", extra={"path": self._path, "lost": int(self.lost.value)})
         return True

@@ -109,4 +109,5 @@ def format_number(value: float) -> str:
     text = "".join(map(str, digits))
     point = exponent + len(text) - 1
     mantissa = f"{text[0]}.{text[1:]}" if len(text) > 1 else text
-    return f"{'-' if sign else ''}{mantissa}e{'-' if point < 0 else '+'}{abs(point):02d}"
+    minus = "-" if sign else ""
+    return f"{minus}{mantissa}e{point:+03d}"

@@ -37,10 +37,10 @@ ROOT: Final = "balsad"
 RAFT_LOGGER: Final = "balsad.server.raft"
 """The logger of raft's events, the only one with a name in etcd's lines."""
 
-_NAMES: Final = {number: name for name, number in LEVELS.items()}
-_NAMED: Final = {RAFT_LOGGER: "raft"}
+_LEVEL_NAMES: Final = {number: name for name, number in LEVELS.items()}
+_LOGGER_NAMES: Final = {RAFT_LOGGER: "raft"}
 _PLAIN_ATTRIBUTES: Final = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime", "taskName"}
-_OURS: Final = "fields"
+_FIELDS_ATTRIBUTE: Final = "fields"
 
 # zap's sampling: of lines with one level and message, the first hundred of a second and then every hundredth.
 _SAMPLED_FIRST: Final = 100
@@ -64,7 +64,7 @@ class Log(logging.Logger):
         sinfo: str | None = None,
     ) -> logging.LogRecord:
         record = super().makeRecord(name, level, fn, lno, msg, args, exc_info, func, None, sinfo)
-        record.__dict__[_OURS] = extra
+        record.__dict__[_FIELDS_ATTRIBUTE] = extra
         return record
 
 
@@ -169,11 +169,13 @@ def is_written(log: logging.Logger, level: int, message: str) -> bool:
 
 
 def _fields(record: logging.LogRecord) -> dict[str, object]:
-    given = record.__dict__.get(_OURS)
+    given = record.__dict__.get(_FIELDS_ATTRIBUTE)
     if given is None:
         # From another library's logger, such as asyncio's: `extra` has become attributes.
         fields: dict[str, object] = {
-            name: value for name, value in record.__dict__.items() if name not in _PLAIN_ATTRIBUTES and name != _OURS
+            name: value
+            for name, value in record.__dict__.items()
+            if name not in _PLAIN_ATTRIBUTES and name != _FIELDS_ATTRIBUTE
         }
     else:
         fields = dict(given)
@@ -192,10 +194,10 @@ def _fields(record: logging.LogRecord) -> dict[str, object]:
 
 def _stack(trace: TracebackType | None) -> str:
     frames = traceback.extract_tb(trace)
-    return "\n".join(f"{_short(frame.filename)}:{frame.lineno} {frame.name}" for frame in reversed(frames))
+    return "\n".join(f"{_short_path(frame.filename)}:{frame.lineno} {frame.name}" for frame in reversed(frames))
 
 
-def _short(path: str) -> str:
+def _short_path(path: str) -> str:
     """The last directory and the file name: `log/driver.py`."""
     return "/".join(path.replace("\\", "/").rsplit("/", 2)[-2:])
 
@@ -218,9 +220,9 @@ _encode_spaced: Final = json.JSONEncoder(ensure_ascii=False, default=describe).e
 def _json_line(stamp: Callable[[float], object]) -> Callable[[logging.LogRecord], str]:
     def encode(record: logging.LogRecord) -> str:
         line: dict[str, object] = {"level": _level(record.levelno), "ts": stamp(record.created)}
-        if record.name in _NAMED:
-            line["logger"] = _NAMED[record.name]
-        line["caller"] = f"{_short(record.pathname)}:{record.lineno}"
+        if record.name in _LOGGER_NAMES:
+            line["logger"] = _LOGGER_NAMES[record.name]
+        line["caller"] = f"{_short_path(record.pathname)}:{record.lineno}"
         line["msg"] = record.getMessage()
         fields = _fields(record)
         if line.keys().isdisjoint(fields):
@@ -235,9 +237,9 @@ def _json_line(stamp: Callable[[float], object]) -> Callable[[logging.LogRecord]
 def _console_line(stamp: Callable[[float], object]) -> Callable[[logging.LogRecord], str]:
     def encode(record: logging.LogRecord) -> str:
         parts = [str(stamp(record.created)), _level(record.levelno)]
-        if record.name in _NAMED:
-            parts.append(_NAMED[record.name])
-        parts += [f"{_short(record.pathname)}:{record.lineno}", record.getMessage().replace("\n", "\\n")]
+        if record.name in _LOGGER_NAMES:
+            parts.append(_LOGGER_NAMES[record.name])
+        parts += [f"{_short_path(record.pathname)}:{record.lineno}", record.getMessage().replace("\n", "\\n")]
         fields = _fields(record)
         if fields:
             parts.append(_encode_spaced(fields))
@@ -247,10 +249,11 @@ def _console_line(stamp: Callable[[float], object]) -> Callable[[logging.LogReco
 
 
 def _level(number: int) -> str:
-    name = _NAMES.get(number)
+    """zap's name of a level; for a number between two levels, that of the lower one."""
+    name = _LEVEL_NAMES.get(number)
     if name is not None:
         return name
-    return _NAMES[max(known for known in _NAMES if known <= max(number, DEBUG))]
+    return _LEVEL_NAMES[max(known for known in _LEVEL_NAMES if known <= max(number, DEBUG))]
 
 
 def _epoch_stamp(seconds: float) -> float:

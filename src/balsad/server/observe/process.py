@@ -77,10 +77,10 @@ def _network_families() -> list[Family]:
         received, sent = int(counts["InOctets"]), int(counts["OutOctets"])
     except (OSError, ValueError, KeyError):
         return []
-    words = "Number of bytes {} by the process over the network."
+    help_text = "Number of bytes {} by the process over the network."
     return [
-        single("process_network_receive_bytes_total", "counter", words.format("received"), received),
-        single("process_network_transmit_bytes_total", "counter", words.format("sent"), sent),
+        single("process_network_receive_bytes_total", "counter", help_text.format("received"), received),
+        single("process_network_transmit_bytes_total", "counter", help_text.format("sent"), sent),
     ]
 
 
