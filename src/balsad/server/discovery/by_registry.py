@@ -60,7 +60,7 @@ class Members:
     def is_complete(self) -> bool:
         return len(self._by_key) >= self.size
 
-    def lets_in(self, key: str) -> bool:
+    def admits(self, key: str) -> bool:
         """Whether the member of `key` is one of the first, or may become one."""
         keys = sorted(self._by_key, key=self._by_key.__getitem__)
         return key in keys[: self.size] or (key not in keys and not self.is_complete)
@@ -107,7 +107,7 @@ class Registry:
     async def _ask(self, key: str) -> Members:
         """The registered members, if there is a place for `key`. Raises: DiscoveryError."""
         members = await self._with_retries("cluster status check", self._members)
-        if not members.lets_in(key):
+        if not members.admits(key):
             raise DiscoveryError(FULL)
         return members
 

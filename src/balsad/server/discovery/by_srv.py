@@ -86,7 +86,9 @@ def _members(config: ServerConfig, service: str, scheme: str, look_up: LookUp, r
             last_problem = str(problem)
             continue
         host = record.target.removesuffix(".")
-        url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{record.port}"
+        if ":" in host:
+            host = f"[{host}]"
+        url = f"{scheme}://{host}:{record.port}"
         if advertised is not None and advertised.scheme != scheme:
             last_problem = (
                 f"bootstrap at {url} from DNS for {service} has scheme mismatch with expected peer {advertised}"
@@ -112,5 +114,6 @@ def _resolve(host: str, port: int) -> tuple[str, int]:
         reason = "no such host" if problem.errno == socket.EAI_NONAME else str(problem.strerror).lower()
         raise OSError(f"lookup {host}: {reason}") from problem
     # Like Go, the first IPv4 address if there is any.
-    address = min(infos, key=lambda info: info[0] != socket.AF_INET)[4]
+    addresses = [address for family, *_, address in infos if family == socket.AF_INET]
+    address = addresses[0] if addresses else infos[0][-1]
     return str(address[0]), int(address[1])

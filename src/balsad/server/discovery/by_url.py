@@ -36,14 +36,14 @@ DOUBLINGS_MAX: Final = 8
 RESPONSE_BYTES_MAX: Final = 16 << 20
 _KEY_EXISTS: Final = 105
 
-Ask = Callable[[str, str, str], tuple[int, bytes]]
+SendRequest = Callable[[str, str, str], tuple[int, bytes]]
 """Status and body of one HTTP request: method, URL, form. Raises: OSError."""
 
 
 class Registry:
-    def __init__(self, url: str, ask: Ask, *, pause: Callable[[float], Awaitable[None]]) -> None:
+    def __init__(self, url: str, ask: SendRequest, *, pause: Callable[[float], Awaitable[None]]) -> None:
         self._url = url.rstrip("/")
-        self._ask_http = ask
+        self._send_request = ask
         self._pause = pause
         self._retries = 0
 
@@ -73,7 +73,7 @@ class Registry:
     async def _register(self, member_id: str, own: str) -> None:
         form = urllib.parse.urlencode({"value": own})
         try:
-            response = await self._once("PUT", f"{self._url}/{member_id}?prevExist=false", form)
+            response = await self._request("PUT", f"{self._url}/{member_id}?prevExist=false", form)
         except OSError as error:
             # The request may have been applied: repeating it would create a duplicate.
             raise DiscoveryError(str(error)) from None
@@ -92,6 +92,7 @@ class Registry:
             raise DiscoveryError(BAD_SIZE)
         size = int(text)
         nodes = _node(await self._get_with_retries(self._url)).get("nodes") or []
+        # The created index, ID and value of each registered member.
         listed = [
             (int(node["createdIndex"]), str(node["key"]).rpartition("/")[2], str(node.get("value", "")))
             for node in nodes
@@ -108,7 +109,7 @@ class Registry:
         """Raises: DiscoveryError."""
         while True:
             try:
-                response = await self._once("GET", url, "")
+                response = await self._request("GET", url, "")
             except OSError as error:
                 self._retries += 1
                 backoff_s = float(1 << min(self._retries, DOUBLINGS_MAX))
@@ -119,9 +120,9 @@ class Registry:
                 self._retries = 0
                 return response
 
-    async def _once(self, method: str, url: str, form: str) -> dict[str, Any]:
-        """Raises: OSError, DiscoveryError."""
-        status, body = await asyncio.to_thread(self._ask_http, method, url, form)
+    async def _request(self, method: str, url: str, form: str) -> dict[str, Any]:
+        """Send one request, and return its JSON response. Raises: OSError, DiscoveryError."""
+        status, body = await asyncio.to_thread(self._send_request, method, url, form)
         if status >= 500:
             raise ConnectionError(f"unexpected status {status} from {url}")
         try:
@@ -150,7 +151,7 @@ def _node(response: dict[str, Any]) -> dict[str, Any]:
 
 
 def _cluster(members: list[str], size: int) -> str:
-    """Raises: DiscoveryError."""
+    """The members as a value of --initial-cluster. Raises: DiscoveryError for an invalid URL or a duplicate name."""
     initial_cluster = ",".join(members)
     try:
         names = parse_url_map(initial_cluster)
@@ -161,7 +162,7 @@ def _cluster(members: list[str], size: int) -> str:
     return initial_cluster
 
 
-def _asker(proxy: str) -> Ask:
+def _http_client(proxy: str) -> SendRequest:
     """A function that sends requests, through `proxy` unless that is empty."""
     through = {"http": proxy, "https": proxy} if proxy else {}
     opener = urllib.request.build_opener(urllib.request.ProxyHandler(through))
@@ -197,4 +198,4 @@ def _registry(config: ServerConfig) -> Registry:
     if proxy:
         proxy = proxy if proxy.startswith("http") else f"http://{proxy}"
         log.info("running proxy with discovery", extra={"proxy-url": proxy})
-    return Registry(config.discovery, _asker(proxy), pause=asyncio.sleep)
+    return Registry(config.discovery, _http_client(proxy), pause=asyncio.sleep)
