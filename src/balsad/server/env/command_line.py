@@ -38,7 +38,10 @@ def show_command_line(words: Sequence[str]) -> bool:
     except (OSError, ValueError):
         return False
     size = end - start
-    if not start or len(text) > size or len(before) != size or ctypes.string_at(start, size) != before:
+    if not start or len(text) > size:
+        return False
+    # Overwrite the memory only if it really holds the command line.
+    if len(before) != size or ctypes.string_at(start, size) != before:
         return False
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
     ctypes.CDLL(None).prctl(_SET_MM, _ARG_END, ctypes.c_ulong(start + len(text)), 0, 0)

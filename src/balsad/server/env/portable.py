@@ -71,8 +71,11 @@ def _fallocate() -> Callable[[int, int, int, int], int] | None:
 def reserve(fd: int, offset: int, length: int) -> None:
     """Reserve space on the disk for later writes. Raises: OSError."""
     call = _fallocate()
-    error = errno.ENOSYS if call is None else errno.EINTR
-    while call is not None and error == errno.EINTR:
+    if call is None:
+        write_zeros(fd, offset, length)
+        return
+    error = call(fd, 0, offset, length)
+    while error == errno.EINTR:
         error = call(fd, 0, offset, length)
     if error in (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL):
         write_zeros(fd, offset, length)
