@@ -43,9 +43,9 @@ class PermissionWorkload(Workload):
         await self.client.sleep(rnd.uniform(0.5, 6.0))
         for name, password in (ROOT, GUEST):
             role = "root" if name == "root" else ROLE
-            await self._found("UserAdd", rpc_pb2.AuthUserAddRequest(name=name, password=password))
-            await self._found("RoleAdd", rpc_pb2.AuthRoleAddRequest(name=role))
-            await self._found("UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user=name, role=role))
+            await self._create("UserAdd", rpc_pb2.AuthUserAddRequest(name=name, password=password))
+            await self._create("RoleAdd", rpc_pb2.AuthRoleAddRequest(name=role))
+            await self._create("UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user=name, role=role))
         is_enabled = is_granted = False
         while not world.is_over:
             if not is_enabled or rnd.random() < 0.1:
@@ -56,13 +56,13 @@ class PermissionWorkload(Workload):
                 await self._change("grant" if is_granted else "revoke")
             await self.client.sleep(rnd.expovariate(1.0 / 2.0))
 
-    async def _found(self, method: str, request: Message) -> None:
+    async def _create(self, method: str, request: Message) -> None:
         """Create a user or role: repeat until it exists, as an attempt without a response may have succeeded."""
         while not self.world.is_over:
             response = await self._ask(method, request)
             if response.code == OK or response.text in _ALREADY_EXISTS:
                 return
-            await self._wait()
+            await self._pause_and_switch_member()
 
     async def _change(self, kind: str) -> None:
         """Make a change: repeat until it is confirmed, or the run is over."""
@@ -86,9 +86,9 @@ class PermissionWorkload(Workload):
                 return
             if response.code != rpc.REFUSED:
                 step.is_tried_blindly = True
-            await self._wait()
+            await self._pause_and_switch_member()
 
-    async def _wait(self) -> None:
+    async def _pause_and_switch_member(self) -> None:
         self.home = self.random.choice(self.world.present())
         await self.client.sleep(self.random.uniform(0.05, 0.5))
 

@@ -58,21 +58,21 @@ class Connection:
     # To the member.
 
     def open(self, path: str, message: bytes, token: bytes) -> None:
-        self._go(lambda: self._begin(path, message, token))
+        self._send_to_member(lambda: self._begin(path, message, token))
 
     def send(self, message: bytes) -> None:
         self.deliver(lambda call: call.on_message(message))
 
     def deliver(self, action: Callable[[SimCall], None]) -> None:
         """Run an action on the call at the member, once the call has arrived there."""
-        self._go(lambda: self._at_member(action))
+        self._send_to_member(lambda: self._at_member(action))
 
     def hang_up(self) -> None:
         """End the call; no further callbacks follow."""
         self.is_over = True
         self.deliver(SimCall.hang_up)
 
-    def _go(self, action: Callable[[], None]) -> None:
+    def _send_to_member(self, action: Callable[[], None]) -> None:
         """Run an action after the network's delay to the member, or break the connection if the packet is lost."""
         client, network = self._client, self._client.network
         if self._is_broken or network.is_lost(client.name, self._target.name):

@@ -258,10 +258,13 @@ class SimDisk:
                     self._on_power_cut()
                 raise Dead
         failure = volume.failure
-        if failure is not None and failure[0] == operation and failure[1] in path:
+        if failure is None:
+            return
+        failing_operation, path_part, code = failure
+        if failing_operation == operation and path_part in path:
             volume.failure = None
             volume.failed = True
-            raise OSError(failure[2], os.strerror(failure[2]), path)
+            raise OSError(code, os.strerror(code), path)
 
     def _require_space(self, file: File, end: int, path: str) -> None:
         if self.volume.is_full and end > file.allocated:

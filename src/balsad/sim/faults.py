@@ -60,7 +60,7 @@ class Faults:
                 "transfer": self._transfer,
                 "turmoil": self._disrupt_election,
                 "heirs": self._crash_new_leaders,
-                "voter": self._voter,
+                "voter": self._restart_after_vote,
                 "figure 8": lambda: Figure8(world, rnd).begin(),
             }
         chosen = world.plan.faults or tuple(self._kinds)
@@ -115,25 +115,25 @@ class Faults:
         leader.power_cut()
         self._later(self._random.choice((0.5, 2.0, 4.0)), leader.start)
 
-        def blink() -> None:
+        def restart_random_member() -> None:
             machine = self._victim()
             if machine is not leader and not self._world.is_over:
                 machine.power_cut()
                 machine.start()
 
         for _ in range(self._random.randint(2, 12)):
-            self._later(self._random.uniform(0.8, 3.5), blink)
+            self._later(self._random.uniform(0.8, 3.5), restart_random_member)
 
     def _crash_new_leaders(self) -> None:
         """For a while, cut the power of each new leader soon after its election. Raft paper, figure 8."""
         world, rnd = self._world, self._random
         end = world.timeline.now + rnd.uniform(3.0, 12.0)
-        doomed: dict[int, None] = {}  # the terms whose leader's power cut is scheduled
+        scheduled_terms: dict[int, None] = {}  # the terms whose leader's power cut is scheduled
 
         def poll() -> bool:
             leader = world.leader()
-            if leader is not None and leader.member is not None and leader.member.service.term not in doomed:
-                doomed[leader.member.service.term] = None
+            if leader is not None and leader.member is not None and leader.member.service.term not in scheduled_terms:
+                scheduled_terms[leader.member.service.term] = None
                 self._later(rnd.choice((0.0, 0.05, 0.25, 0.5)) * rnd.random(), down, leader)
             return False
 
@@ -144,7 +144,7 @@ class Faults:
 
         self._poll(poll, end)
 
-    def _voter(self) -> None:
+    def _restart_after_vote(self) -> None:
         """Cut a machine's power just after it has voted for another member, and start it at once."""
         world, machine = self._world, self._victim()
         end = world.timeline.now + 10.0

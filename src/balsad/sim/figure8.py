@@ -40,12 +40,12 @@ class Figure8:
         others = [machine for machine in world.present() if machine is not leader and machine.is_serving]
         if leader is None or len(others) < 4:
             return
-        friend = self._random.choice(others)
+        follower = self._random.choice(others)
         for machine in others:
-            if machine is not friend:
-                world.network.isolate(machine.name, [leader.name, friend.name])
+            if machine is not follower:
+                world.network.isolate(machine.name, [leader.name, follower.name])
         # Less than an election timeout, so no follower starts an election yet.
-        self._later(self._random.uniform(0.2, 0.7), lambda: self._lose(leader, friend))
+        self._later(self._random.uniform(0.2, 0.7), lambda: self._stop_first_leader(leader, follower))
 
     def _later(self, seconds: float, action: Callable[[], object]) -> None:
         self._world.timeline.at(self._world.timeline.now + seconds, action)
@@ -65,43 +65,43 @@ class Figure8:
 
         poll()
 
-    def _take(self, machine: Machine) -> None:
+    def _switch_off(self, machine: Machine) -> None:
         machine.power_cut()
         machine.is_held = True
         self._down.append(machine)
 
-    def _give_back(self, machine: Machine) -> None:
+    def _switch_on(self, machine: Machine) -> None:
         machine.is_held = False
         machine.start()
 
     def _end(self) -> None:
         for machine in self._down:
-            self._give_back(machine)
+            self._switch_on(machine)
 
-    def _lose(self, leader: Machine, friend: Machine) -> None:
+    def _stop_first_leader(self, leader: Machine, follower: Machine) -> None:
         """Switch off the two machines that have the new entries, and wait until the others elect a leader."""
-        self._take(leader)
-        self._take(friend)
+        self._switch_off(leader)
+        self._switch_off(follower)
         self._world.network.join()
         second_leader: list[Machine] = []
 
-        def is_led() -> bool:
+        def has_leader() -> bool:
             new_leader = self._world.leader()
             if new_leader is not None:
                 second_leader.append(new_leader)
             return new_leader is not None
 
-        self._when(is_led, lambda: self._silence(second_leader[-1], leader, friend))
+        self._when(has_leader, lambda: self._isolate_second_leader(second_leader[-1], leader, follower))
 
-    def _silence(self, second_leader: Machine, leader: Machine, friend: Machine) -> None:
+    def _isolate_second_leader(self, second_leader: Machine, leader: Machine, follower: Machine) -> None:
         """Isolate the new leader while its entries are on its own disk only."""
         world = self._world
         world.network.isolate(
             second_leader.name, [machine.name for machine in world.present() if machine is not second_leader]
         )
-        self._later(0.3, lambda: self._exchange(second_leader, leader, friend))
+        self._later(0.3, lambda: self._stop_second_leader(second_leader, leader, follower))
 
-    def _exchange(self, second_leader: Machine, leader: Machine, friend: Machine) -> None:
+    def _stop_second_leader(self, second_leader: Machine, leader: Machine, follower: Machine) -> None:
         """Switch the second leader off and the first two machines on, and wait until their old entries spread."""
         if second_leader.member is None:
             self._end()
@@ -111,33 +111,35 @@ class Figure8:
         disputed = raft.log.last_index()
         while raft.log.term(disputed - 1) == raft.term:
             disputed -= 1
-        self._take(second_leader)
+        self._switch_off(second_leader)
         self._world.network.join()
-        self._give_back(leader)
-        self._give_back(friend)
-        heir: list[Machine] = []
+        self._switch_on(leader)
+        self._switch_on(follower)
+        third_leader: list[Machine] = []
 
         def has_spread() -> bool:
             """Whether a quorum has the disputed entry, and it is of an old term."""
             new_leader = self._world.leader()
             if new_leader is None or new_leader.member is None:
                 return False
-            heir.append(new_leader)
+            third_leader.append(new_leader)
             raft = new_leader.member.driver.node.raft
             matches = sorted(progress.match for progress in raft.tracker.progress.values())
             return matches[(len(matches) - 1) // 2] >= disputed and raft.log.term(disputed) < raft.term
 
-        self._when(has_spread, lambda: self._return(heir[-1], second_leader))
+        self._when(has_spread, lambda: self._isolate_third_leader(third_leader[-1], second_leader))
 
-    def _return(self, heir: Machine, second_leader: Machine) -> None:
+    def _isolate_third_leader(self, third_leader: Machine, second_leader: Machine) -> None:
         """Isolate the third leader, before an entry of its own term reaches a quorum."""
         world = self._world
-        world.network.isolate(heir.name, [machine.name for machine in world.present() if machine is not heir])
-        self._later(self._random.choice((0.0, 0.05, 0.3)), lambda: self._last(heir, second_leader))
+        world.network.isolate(
+            third_leader.name, [machine.name for machine in world.present() if machine is not third_leader]
+        )
+        self._later(self._random.choice((0.0, 0.05, 0.3)), lambda: self._stop_third_leader(third_leader, second_leader))
 
-    def _last(self, heir: Machine, second_leader: Machine) -> None:
+    def _stop_third_leader(self, third_leader: Machine, second_leader: Machine) -> None:
         """Switch the third leader off, and start the second again, which may overwrite the disputed entry."""
-        self._take(heir)
+        self._switch_off(third_leader)
         self._world.network.join()
-        self._give_back(second_leader)
+        self._switch_on(second_leader)
         self._later(self._random.uniform(2.0, 5.0), self._end)

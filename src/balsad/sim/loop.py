@@ -307,7 +307,8 @@ class Process(Loop):
             self._unread.add(fd)
         else:
             self._unread.discard(fd)
-            reader[0](*reader[1])
+            callback, args = reader
+            callback(*args)
 
     # The methods that asyncio requires of a loop.
 

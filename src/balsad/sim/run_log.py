@@ -23,11 +23,11 @@ class RunLog(logging.Handler):
         self._world = world
         self._file = file
         self._logger = logging.getLogger("balsad")
-        self._was = self._logger.level, self._logger.propagate
+        self._saved_level, self._saved_propagate = self._logger.level, self._logger.propagate
 
     def __enter__(self) -> RunLog:
         self._world.listeners.append(self._write)
-        self._was = self._logger.level, self._logger.propagate
+        self._saved_level, self._saved_propagate = self._logger.level, self._logger.propagate
         self._logger.setLevel(self.level)
         self._logger.propagate = False
         self._logger.addHandler(self)
@@ -37,8 +37,8 @@ class RunLog(logging.Handler):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._logger.removeHandler(self)
-        self._logger.setLevel(self._was[0])
-        self._logger.propagate = self._was[1]
+        self._logger.setLevel(self._saved_level)
+        self._logger.propagate = self._saved_propagate
         self._world.listeners.remove(self._write)
 
     def _write(self, line: str) -> None:

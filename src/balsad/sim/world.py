@@ -53,8 +53,8 @@ class World:
         self.seed = seed
         self.plan = plan if plan is not None else plan_of(seed)
         self.plant = plant
-        self.timeline = Timeline(self._chances("timeline"))
-        self.network = Network(self._chances("network"), self.plan.delay_s, self.plan.stragglers)
+        self.timeline = Timeline(self._random_for("timeline"))
+        self.network = Network(self._random_for("network"), self.plan.delay_s, self.plan.stragglers)
         self.network.straggle_s = self.plan.straggle_s
         self.history = History(clock_rate_max=CLOCK_RATE_MAX)
         self.witness = Witness(self)
@@ -75,11 +75,11 @@ class World:
             self._install(name, {**self._choices, "initial_cluster": initial})
         self.clients: list[Client] = []
         self.watchers: list[Watcher] = []
-        self._busy = 0  # workloads that have not ended
+        self._running_workloads = 0  # workloads that have not ended
 
     def _choose_settings(self) -> dict[str, Any]:
         """The fields of ServerConfig for all members: random, unless the plan sets them."""
-        setting = self._chances("setting")
+        setting = self._random_for("setting")
         choices: dict[str, Any] = {
             "snapshot_count": setting.choice((20, 100, 100_000)),
             "snapshot_catchup_entries": setting.choice((2, 20, 5_000)),
@@ -97,7 +97,7 @@ class World:
             "compact_hash_check_time_s": 5.0,
         }
         if self.plan.has_small_budgets:
-            budgets = self._chances("budgets")
+            budgets = self._random_for("budgets")
             choices["raft_log_budget_bytes"] = budgets.choice((4_000, 20_000))
             choices["backend_budget_bytes"] = budgets.choice((500, 4_000))
             choices["client_budget_bytes"] = budgets.choice((1_000, 20_000, 200_000))
@@ -108,7 +108,7 @@ class World:
         choices |= dict(self.plan.settings)
         return choices
 
-    def _chances(self, purpose: str) -> random.Random:
+    def _random_for(self, purpose: str) -> random.Random:
         """A random source for one purpose, so that more draws for one do not change the others."""
         return random.Random(f"{self.seed} {purpose}")
 
@@ -237,18 +237,18 @@ class World:
         for machine in self.machines:
             machine.start()
         self._start_clients()
-        Faults(self, self._chances("faults")).begin()
+        Faults(self, self._random_for("faults")).begin()
         self.timeline.run(self.plan.seconds)
         if self.plan.is_rebuilt:
-            rebuild(self, self._chances("rebuild"))
+            rebuild(self, self._random_for("rebuild"))
         self._clear_faults()
         if any(machine.is_lost for machine in self.machines):
             return
-        if not self._wait(lambda: self._busy == 0 and self._works(), QUIET_S_MAX):
+        if not self._wait(lambda: self._running_workloads == 0 and self._has_converged(), QUIET_S_MAX):
             self.violation(f"no rest {QUIET_S_MAX} s after the last fault: {self._state()}")
             return
         self.timeline.run(self.timeline.now + LEASES_END_S)
-        self._ask_last()
+        self._run_final_requests()
         self.is_closed = True
 
     def _start_clients(self) -> None:
@@ -266,10 +266,10 @@ class World:
         for letter, count, workload in workloads:
             for number in range(count):
                 client = self._client(f"{letter}{number + 1}")
-                self._run_workload(workload(self, client, self._chances(client.name)).live(), client)
+                self._run_workload(workload(self, client, self._random_for(client.name)).live(), client)
         for number in range(plan.watchers):
             client = self._client(f"w{number + 1}")
-            chances = self._chances(client.name)
+            chances = self._random_for(client.name)
             keys = RANGES[0] if number == 0 else chances.choice(RANGES)
             watcher = Watcher(self, client, chances, keys, is_steady=number == 0)
             self.watchers.append(watcher)
@@ -284,14 +284,14 @@ class World:
         return client
 
     def _run_workload(self, work: Coroutine[Any, Any, None], client: Client) -> None:
-        self._busy += 1
+        self._running_workloads += 1
 
         async def live() -> None:
             try:
                 await work
             except Exception as error:
                 self.violation(f"{client.name}: {error!r}", error)
-            self._busy -= 1
+            self._running_workloads -= 1
 
         client.process.call_soon(lambda: client.process.create_task(live()))
 
@@ -305,7 +305,7 @@ class World:
             machine.is_held = False
             machine.start()
 
-    def _works(self) -> bool:
+    def _has_converged(self) -> bool:
         """Whether all members serve and have applied the same entries."""
         leader = self.leader()
         if leader is None or leader.member is None:
@@ -329,7 +329,7 @@ class World:
         return False
 
     def _state(self) -> str:
-        parts = [f"{self._busy} clients busy"]
+        parts = [f"{self._running_workloads} clients busy"]
         for machine in self.machines:
             member = machine.member
             if member is None:
@@ -343,16 +343,16 @@ class World:
 
     # The final requests.
 
-    def _ask_last(self) -> None:
+    def _run_final_requests(self) -> None:
         client = self._client("z1")
-        self._run_workload(self._question(client), client)
-        if not self._wait(lambda: self._busy == 0, 60.0):
+        self._run_workload(self._check_and_record_final_states(client), client)
+        if not self._wait(lambda: self._running_workloads == 0, 60.0):
             self.violation(f"the last questions were not answered: {self._state()}")
         self.history.ended = self.timeline.now
 
-    async def _question(self, client: Client) -> None:
+    async def _check_and_record_final_states(self, client: Client) -> None:
         """Check that the members agree on membership and authentication, and record the final state of each."""
-        workload = Workload(self, client, self._chances("last"))
+        workload = Workload(self, client, self._random_for("last"))
         everything = Range(b"\0", b"\0")
         leader = self.leader()
         assert leader is not None and leader.member is not None
@@ -373,9 +373,9 @@ class World:
             self.violation(f"members differ in who may do what: {states}")
         revision = leader.member.store.current_revision
         for machine in self.counted(leader):
-            self.history.finals.append(await self._final(client, machine, revision))
+            self.history.finals.append(await self._read_final_state(client, machine, revision))
 
-    async def _final(self, client: Client, machine: Machine, revision: int) -> FinalState:
+    async def _read_final_state(self, client: Client, machine: Machine, revision: int) -> FinalState:
         async def ask(path: str, message: bytes) -> bytes:
             response = await client.ask(machine, "/etcdserverpb." + path, message, 5.0)
             if response.code != OK:
@@ -419,11 +419,11 @@ class _silence:
 
     def __enter__(self) -> None:
         self._logger = logging.getLogger("balsad")
-        self._was = self._logger.level, self._logger.propagate
+        self._saved_level, self._saved_propagate = self._logger.level, self._logger.propagate
         if not self._logger.handlers:
             self._logger.setLevel(logging.CRITICAL + 1)
             self._logger.propagate = False
 
     def __exit__(self, *_: object) -> None:
-        self._logger.setLevel(self._was[0])
-        self._logger.propagate = self._was[1]
+        self._logger.setLevel(self._saved_level)
+        self._logger.propagate = self._saved_propagate

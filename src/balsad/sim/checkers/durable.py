@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from balsad.sim.checkers.keyspace import is_write
+from balsad.sim.checkers.linearizable import acknowledged_revisions
 from balsad.sim.history import DONE, FinalState, History
 from balsad.sim.requests import Put, Txn, TxnResult
 
@@ -16,22 +16,13 @@ SHOWN_MAX = 5
 
 def check_durable(history: History, truth: Truth) -> list[str]:
     acknowledged = _acknowledged(history)
-    newest = max(
-        (
-            operation.revision
-            for operation in history.operations
-            if operation.outcome == DONE
-            and operation.result is not None
-            and is_write(operation.request, operation.result)
-        ),
-        default=1,
-    )
-    wrong: list[str] = []
+    newest = max(acknowledged_revisions(history), default=1)
+    violations: list[str] = []
     for final in history.finals:
         if final.revision < newest:
-            wrong.append(f"{final.machine} ended at revision {final.revision}, {newest} was acknowledged")
-        wrong += _missing(final, acknowledged, truth)
-    return wrong[:SHOWN_MAX]
+            violations.append(f"{final.machine} ended at revision {final.revision}, {newest} was acknowledged")
+        violations += _missing(final, acknowledged, truth)
+    return violations[:SHOWN_MAX]
 
 
 def _acknowledged(history: History) -> dict[bytes, tuple[int, bytes]]:
@@ -54,20 +45,21 @@ def _acknowledged(history: History) -> dict[bytes, tuple[int, bytes]]:
 
 
 def _missing(final: FinalState, acknowledged: dict[bytes, tuple[int, bytes]], truth: Truth) -> list[str]:
+    """The acknowledged puts that a member lacks at the end, although no later write has replaced or deleted them."""
     present = {kv.key: kv for kv in final.kvs}
     deleted: dict[bytes, int] = {}
     for revision, events in truth.events.items():
         for key, kv in events.items():
             if kv is None:
                 deleted[key] = max(deleted.get(key, 0), revision)
-    wrong: list[str] = []
+    violations: list[str] = []
     for key, (revision, value) in acknowledged.items():
         kv = present.get(key)
         if kv is None:
             if deleted.get(key, 0) < revision:
-                wrong.append(f"{final.machine} lost {key!r} of revision {revision}")
+                violations.append(f"{final.machine} lost {key!r} of revision {revision}")
         elif kv.mod < revision:
-            wrong.append(f"{final.machine} has {key!r} of revision {kv.mod}, {revision} was acknowledged")
+            violations.append(f"{final.machine} has {key!r} of revision {kv.mod}, {revision} was acknowledged")
         elif kv.mod == revision and kv.value != value:
-            wrong.append(f"{final.machine} has another value for {key!r} of revision {revision}")
-    return wrong
+            violations.append(f"{final.machine} has another value for {key!r} of revision {revision}")
+    return violations

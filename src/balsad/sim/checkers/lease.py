@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from balsad.sim.checkers.keyspace import is_write
 from balsad.sim.history import DONE, REFUSED, UNKNOWN, History, LeaseStep
 from balsad.sim.requests import Delete, KeyValue, Request, Txn, covers
 
 if TYPE_CHECKING:
-    from balsad.sim.checkers.linearizable import Truth
+    from balsad.sim.checkers.linearizable import Truth, acknowledged_revisions
 
 SHOWN_MAX = 5
 
@@ -34,23 +33,19 @@ def check_leases(history: History, truth: Truth) -> list[str]:
     return wrong[:SHOWN_MAX]
 
 
-Gone = dict[bytes, tuple[int, float]]
+Deletions = dict[bytes, tuple[int, float]]
 """For each key of a lease: the revision of its deletion, and when a watch first reported it."""
 
 
-def _ends(history: History, truth: Truth) -> dict[int, Gone]:
+def _ends(history: History, truth: Truth) -> dict[int, Deletions]:
     """The deletions of leases' keys that watches reported, except those by clients."""
-    client_write_revisions = {
-        operation.revision
-        for operation in history.operations
-        if operation.outcome == DONE and operation.result is not None and is_write(operation.request, operation.result)
-    }
+    client_write_revisions = acknowledged_revisions(history)
     indeterminate = [operation.request for operation in history.operations if operation.outcome == UNKNOWN]
     changes_by_key: dict[bytes, dict[int, KeyValue | None]] = {}
     for revision in sorted(truth.events):
         for key, kv in truth.events[revision].items():
             changes_by_key.setdefault(key, {})[revision] = kv
-    ends: dict[int, Gone] = {}
+    ends: dict[int, Deletions] = {}
     for watch in history.watches:
         for message in watch.messages:
             for event in message.events:
@@ -80,13 +75,14 @@ def _may_delete(request: Request, key: bytes) -> bool:
             return False
 
 
-def _check_end(history: History, lease: int, steps: list[LeaseStep], gone: Gone) -> Iterator[str]:
+def _check_end(history: History, lease: int, steps: list[LeaseStep], gone: Deletions) -> Iterator[str]:
     """Find a lease whose keys were not deleted at one revision, or that ended before its promised time."""
     revisions = sorted({revision for revision, _ in gone.values()})
     if len(revisions) > 1:
         yield f"lease {lease} lost its keys one after the other: {gone}"
     observed_at = min(at for _, at in gone.values())
-    if any(step.kind == "revoke" and step.outcome != REFUSED and step.invoked <= observed_at for step in steps):
+    revocations = [step for step in steps if step.kind == "revoke" and step.outcome != REFUSED]
+    if any(step.invoked <= observed_at for step in revocations):
         return
     for step in steps:
         if step.kind in ("grant", "renew") and step.outcome == DONE and step.reported_ttl > 0:
@@ -112,7 +108,7 @@ def _check_renewals(history: History, lease: int, steps: list[LeaseStep]) -> Ite
 
 def _check_responses(lease: int, steps: list[LeaseStep], truth: Truth) -> Iterator[str]:
     """Find wrong responses: too short a TTL, a lease that returns after its end, or keys that it never had."""
-    known_gone = float("inf")
+    reported_gone_at = float("inf")
     for step in sorted(steps, key=_by_call):
         if step.outcome != DONE:
             continue
@@ -120,9 +116,9 @@ def _check_responses(lease: int, steps: list[LeaseStep], truth: Truth) -> Iterat
         if step.kind == "grant" and step.reported_ttl < step.ttl:
             yield f"lease {lease} was granted {step.reported_ttl} s instead of {step.ttl}"
         if is_gone or step.kind == "revoke":
-            known_gone = min(known_gone, step.returned)
-        elif step.invoked > known_gone:
-            yield f"lease {lease} lives at {step.invoked:.3f}, after it was said to be gone at {known_gone:.3f}"
+            reported_gone_at = min(reported_gone_at, step.returned)
+        elif step.invoked > reported_gone_at:
+            yield f"lease {lease} lives at {step.invoked:.3f}, after it was said to be gone at {reported_gone_at:.3f}"
         if step.kind == "ask" and not is_gone:
             held = _held(lease, truth)
             if tuple(sorted(step.keys)) not in held:

@@ -67,7 +67,7 @@ class Seen(NamedTuple):
     previous: KeyValue | None = None
 
 
-What = Known | Lost | Found | Ended | Seen
+Observation = Known | Lost | Found | Ended | Seen
 
 
 class Truth:
@@ -92,16 +92,8 @@ class Truth:
 def check_linearizable(history: History) -> tuple[Truth, list[str]]:
     truth = Truth()
     wrong = _check_order(history)
-    claimed = {
-        operation.revision
-        for operation in history.operations
-        if operation.outcome == DONE and operation.result is not None and is_write(operation.request, operation.result)
-    }
-    last = max(
-        [1]
-        + [operation.revision for operation in history.operations if operation.outcome == DONE]
-        + [event.kv.mod for watch in history.watches for message in watch.messages for event in message.events]
-    )
+    claimed = acknowledged_revisions(history)
+    last = _last_observed_revision(history)
     free = [revision for revision in range(2, last + 1) if revision not in claimed]
     wrong += _check_free(history, free)
     values, writes = _values(history)
@@ -113,6 +105,24 @@ def check_linearizable(history: History) -> tuple[Truth, list[str]]:
 
 
 # ---- the whole keyspace
+
+
+def acknowledged_revisions(history: History) -> set[int]:
+    """The revisions that completed writes have reported."""
+    return {
+        operation.revision
+        for operation in history.operations
+        if operation.outcome == DONE and operation.result is not None and is_write(operation.request, operation.result)
+    }
+
+
+def _last_observed_revision(history: History) -> int:
+    """The highest revision of any response or watch event; 1 for an empty store."""
+    revisions = [operation.revision for operation in history.operations if operation.outcome == DONE]
+    for watch in history.watches:
+        for message in watch.messages:
+            revisions += [event.kv.mod for event in message.events]
+    return max([1, *revisions])
 
 
 def _check_order(history: History) -> list[str]:
@@ -134,7 +144,8 @@ def _check_order(history: History) -> list[str]:
             continue
         assert operation.result is not None
         writes = is_write(operation.request, operation.result)
-        if highest is not None and operation.revision < highest.revision + writes:
+        new_revisions = 1 if writes else 0
+        if highest is not None and operation.revision < highest.revision + new_revisions:
             wrong.append(f"{operation} is behind {highest}, which had returned")
         if writes:
             other = writers.setdefault(operation.revision, operation)
@@ -172,6 +183,7 @@ def _parts(history: History) -> list[Part]:
             by_lease.setdefault(operation.request.lease, set()).add(operation.request.key)
     ties = [written_keys(operation.request, universe) for operation in history.operations]
     ties += by_lease.values()
+    # Merge the groups of the keys that one write or one lease ties together.
     for keys_tied in ties:
         tied = sorted(keys_tied)
         for other in tied[1:]:
@@ -226,7 +238,7 @@ def _check_part(
     truth: Truth,
 ) -> list[str]:
     """Search for an order of all that concerns these keys, and add it to `truth`. Returns the violations."""
-    items: list[Item[What]] = []
+    items: list[Item[Observation]] = []
     leases = {
         operation.request.lease
         for operation in history.operations
@@ -239,7 +251,7 @@ def _check_part(
         items += _items(operation, part, values)
     items += _seen_items(history, part)
 
-    def step(state: State, what: What, next_rank: int | None) -> Iterable[State]:
+    def step(state: State, what: Observation, next_rank: int | None) -> Iterable[State]:
         return _step(part, free, state, what, next_rank)
 
     verdict = search(items, part.empty(), step)
@@ -252,7 +264,7 @@ def _check_part(
     return [f"no order explains what was seen of {names}; stuck at {_name(verdict.stuck)}"]
 
 
-def _record_order(truth: Truth, part: Part, order: list[tuple[Item[What], Hashable]]) -> None:
+def _record_order(truth: Truth, part: Part, order: list[tuple[Item[Observation], Hashable]]) -> None:
     """Add the changes of a valid order to `truth`, and mark those that a client has observed as sure."""
     truth.keys.update(part.keys)
     before = part.empty().kvs
@@ -280,7 +292,7 @@ def _read_rank(revision: int) -> int:
     return 2 * revision + 1
 
 
-def _name(item: Item[What] | None) -> str:
+def _name(item: Item[Observation] | None) -> str:
     if item is None:
         return "nothing"
     what = item.operation
@@ -292,7 +304,9 @@ def _is_shown(known: Known, key: bytes) -> bool:
     return isinstance(known.reported, RangeResult) and any(kv.key == key for kv in known.reported.kvs)
 
 
-def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], set[int]]) -> Iterator[Item[What]]:
+def _items(
+    operation: Operation, part: Part, values: dict[tuple[bytes, bytes], set[int]]
+) -> Iterator[Item[Observation]]:
     """The search items of one operation for these keys. A read that may be stale counts as invoked at time 0."""
     request, result = operation.request, operation.result
     if operation.outcome == REFUSED:
@@ -323,25 +337,23 @@ def _items(operation: Operation, part: Part, values: dict[tuple[bytes, bytes], s
             yield Item(known, called, operation.returned, _read_rank(revision))
         return
     if isinstance(request, Txn) and not written_keys(request, list(_all_keys(request))):
-        # A read-only transaction may span several parts: each of its ranges is an item.
         assert isinstance(result, TxnResult)
-        for op_request, op_result in zip(
-            request.success if result.succeeded else request.failure, result.results, strict=True
-        ):
-            if (
-                isinstance(op_request, Range)
-                and isinstance(op_result, RangeResult)
-                and part.touches(op_request.key, op_request.end)
-            ):
-                known = Known(str(operation), op_request, revision, part.project(op_result), is_write=False)
-                yield Item(known, operation.invoked, operation.returned, _read_rank(revision))
+        yield from _read_only_txn_items(operation, request, result, part)
         return
     if any(key in part for key in tied):
         writes = is_write(request, result)
         known = Known(str(operation), request, revision, part.project(result), writes)
-        yield Item(
-            known, operation.invoked, operation.returned, _write_rank(revision) if writes else _read_rank(revision)
-        )
+        rank = _write_rank(revision) if writes else _read_rank(revision)
+        yield Item(known, operation.invoked, operation.returned, rank)
+
+
+def _read_only_txn_items(operation: Operation, txn: Txn, result: TxnResult, part: Part) -> Iterator[Item[Observation]]:
+    """An item for each of the transaction's ranges that concerns these keys: its ranges may span several parts."""
+    branch = txn.success if result.succeeded else txn.failure
+    for request, response in zip(branch, result.results, strict=True):
+        if isinstance(request, Range) and isinstance(response, RangeResult) and part.touches(request.key, request.end):
+            known = Known(str(operation), request, operation.revision, part.project(response), is_write=False)
+            yield Item(known, operation.invoked, operation.returned, _read_rank(operation.revision))
 
 
 def _puts(request: Request) -> list[Put]:
@@ -354,7 +366,7 @@ def _all_keys(request: Request) -> set[bytes]:
     return named_keys(request, None)
 
 
-def _lease_items(step: LeaseStep, claimed: set[int]) -> Iterator[Item[What]]:
+def _lease_items(step: LeaseStep, claimed: set[int]) -> Iterator[Item[Observation]]:
     if step.kind == "grant" and step.outcome != REFUSED:
         yield Item(Ended(step.lease), step.invoked, NEVER, must_be=False)
     elif step.kind == "revoke" and step.outcome == DONE and step.revision not in claimed:
@@ -363,7 +375,7 @@ def _lease_items(step: LeaseStep, claimed: set[int]) -> Iterator[Item[What]]:
         yield Item(Ended(step.lease, step.revision), step.invoked, step.returned)
 
 
-def _seen_items(history: History, part: Part) -> Iterator[Item[What]]:
+def _seen_items(history: History, part: Part) -> Iterator[Item[Observation]]:
     """The events that watches reported. Where watches disagree, the first counts: the watch checker compares them."""
     seen: dict[tuple[int, bytes], Seen] = {}
     earliest: dict[tuple[int, bytes], float] = {}
@@ -386,7 +398,7 @@ def _seen_items(history: History, part: Part) -> Iterator[Item[What]]:
         yield Item(what, 0.0, earliest[place], _read_rank(what.revision))
 
 
-def _step(part: Part, free: list[int], state: State, what: What, next_rank: int | None) -> Iterator[State]:
+def _step(part: Part, free: list[int], state: State, what: Observation, next_rank: int | None) -> Iterator[State]:
     """The states that can follow if `what` takes effect next; none if it contradicts `state`."""
     match what:
         case Known():

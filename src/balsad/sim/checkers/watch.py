@@ -52,9 +52,8 @@ class _WatchChecker:
 
     def _check_messages(self, watch: WatchSession) -> Iterator[str]:
         complete_up_to = watch.first_revision - 1
-        reported_revision = (
-            0  # A lagging member may be behind the start of the watch, but not behind a revision that it reported.
-        )
+        # A lagging member may be behind the start of the watch, but not behind a revision that it reported.
+        reported_revision = 0
         for message in watch.messages:
             if message.is_progress:
                 if message.revision < reported_revision:
@@ -145,13 +144,10 @@ class _WatchChecker:
                 next_revision = max(next_revision, message.events[-1].kv.mod + 1)
         if next_revision >= watch.compact_revision:
             yield f"canceled for a compaction at {watch.compact_revision}, but was at {next_revision}"
-        asked = max(
-            (
-                compaction.revision
-                for compaction in self._history.compactions
-                if compaction.outcome != REFUSED and compaction.invoked <= watch.ended
-            ),
-            default=0,
-        )
-        if watch.compact_revision > asked:
+        requested = [
+            compaction.revision
+            for compaction in self._history.compactions
+            if compaction.outcome != REFUSED and compaction.invoked <= watch.ended
+        ]
+        if watch.compact_revision > max(requested, default=0):
             yield f"canceled for a compaction at {watch.compact_revision} that nobody asked for"
