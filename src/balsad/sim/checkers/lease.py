@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from balsad.sim.checkers.linearizable import acknowledged_revisions
 from balsad.sim.history import DONE, REFUSED, UNKNOWN, History, LeaseStep
 from balsad.sim.requests import Delete, KeyValue, Request, Txn, covers
 
 if TYPE_CHECKING:
-    from balsad.sim.checkers.linearizable import Truth, acknowledged_revisions
+    from balsad.sim.checkers.linearizable import Truth
 
 SHOWN_MAX = 5
 
