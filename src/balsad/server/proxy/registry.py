@@ -55,7 +55,7 @@ class Registry:
             except RequestError as error:
                 _log.warning(
                     "proxy registration failed; retrying",
-                    extra={"prefix": self._prefix.decode(), "error": error},
+                    extra={"prefix": self._prefix.decode(errors="replace"), "error": error},
                 )
             await asyncio.sleep(RETRY_S)
 
