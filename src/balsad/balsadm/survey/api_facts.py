@@ -122,7 +122,10 @@ def _with_missing_members(facts: Facts, session: ClusterSession, members: Sequen
 
 
 def _with_callers(facts: Facts, sources: SurveyInputs) -> Facts:
-    """A member that balsadm has rebuilt is expected to get calls from those that were left behind."""
+    """Add the servers that take this machine's only member for their peer.
+
+    A member that balsadm has rebuilt is expected to get calls from those that were left behind.
+    """
     detected = sources.session.connection.detected
     if detected is None or len(facts.members) > 1 or facts.may_be_rebuilt:
         return facts

@@ -97,7 +97,8 @@ def survey_members(
         with surveying_once():
             facts = with_broken_links(sources, with_visits(facts, visits), visits, {*gone, *(new_addresses or ())})
     facts = _with_waiting_members(sources, with_hidden_quorum(facts), visits, depth)
-    if failure is not None and (members or not facts.broken_links):  # a wrong URL also leads ssh astray
+    is_explained_by_url = not members and bool(facts.broken_links)  # a wrong URL also sends ssh to the wrong host
+    if failure is not None and not is_explained_by_url:
         facts = _with_refused_access(sources, facts, members, failure)
     return ClusterSurvey(facts, members, failure, visits)
 
@@ -117,6 +118,7 @@ def _with_waiting_members(sources: SurveyInputs, facts: Facts, visits: Mapping[s
 
 
 def _may_lack_members(facts: Facts, connection: Connection) -> bool:
+    """Whether there is a sign that a rebuild has left out members, which wait to be added."""
     if connection.detected is not None:
         return connection.detected.may_have_waiting_member
     return facts.may_be_rebuilt and max(len(facts.members), len(facts.endpoints)) > len(facts.voters)

@@ -196,9 +196,8 @@ def with_divergent_members(sources: SurveyInputs, facts: Facts, visits: Mapping[
         facts = with_compared_member(
             facts, second_cluster, Comparer(search, current).compare_second_cluster(second_cluster)
         )
-        if facts.second_clusters and not any(
-            copy.relation is Relation.CURRENT for copy in facts.copies
-        ):  # after a quick check
+        lists_current_data = any(copy.relation is Relation.CURRENT for copy in facts.copies)  # not after a quick check
+        if facts.second_clusters and not lists_current_data:
             facts = replace(facts, copies=(current.copy, *facts.copies))
     return facts
 

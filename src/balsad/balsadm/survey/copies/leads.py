@@ -44,7 +44,7 @@ def former_members(listing: HostListing) -> list[KnownMember]:
 
 
 def calling_members(context: SearchContext) -> list[KnownMember]:
-    """Find out from their hosts who the silent callers are."""
+    """Identify, from their hosts, the servers that connect to a member as its peers but do not respond themselves."""
 
     def identify(url: str) -> KnownMember:
         unnamed = KnownMember(name=hostname_of(url), peer_urls=(url,))

@@ -60,7 +60,7 @@ def _needs_v2_backup(search: CopySearch, backup: DataCopy, current: CurrentData 
 
 
 def worth_opening(files: Sequence[StoredFile], current: CurrentData | None, db_bytes: float) -> list[StoredFile]:
-    """Apply the list above. `db_bytes` is the size of the cluster's database."""
+    """Select and order the archives by the module's list. `db_bytes` is the size of the cluster's database."""
     files = sorted(files, key=lambda file: (file.is_trusted, file.written_at), reverse=True)
     if current is None or current.origin is None or current.needs_new_cluster:
         return files
@@ -68,7 +68,7 @@ def worth_opening(files: Sequence[StoredFile], current: CurrentData | None, db_b
     selected = [file for file in files if file.written_at <= current.origin.started_at][:1]
     if not has_old_data(current) and current.choices.rebuilt_at is None:
         selected += [file for file in files if predates(_unopened(file), current)]
-        selected += [file for file in files if not _CHEAP_BYTES < file.size_bytes <= db_bytes]
+        selected += [file for file in files if file.size_bytes <= _CHEAP_BYTES or file.size_bytes > db_bytes]
     return list(dict.fromkeys(selected))
 
 

@@ -84,7 +84,10 @@ def _follow_settings(
     visits: Mapping[str, Visit],
     new_addresses: Mapping[str, str],
 ) -> dict[str, Visit]:
-    """Look for the members that were not found where the others' `initial-cluster` has them. Returns their visits."""
+    """Look again for each member that was not found, at the addresses in the other members' `initial-cluster`.
+
+    Returns the visits of those members, by name.
+    """
     installations = [visit.installation for visit in visits.values()]
 
     def follow(member: MemberFacts) -> Visit:
@@ -105,7 +108,11 @@ def _follow_settings(
 
 
 def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, Visit]) -> bool:
-    """Whether the member is listed with the name of a server on a copy of its data, and was not found by that name."""
+    """Whether the member's listed name has led its visit to a clone: a server that runs on a copy of its data.
+
+    A clone publishes its own name under the member's ID, and that name selects the clone's host in the cluster
+    file.
+    """
     server = visits[member.name].installation.server
     if server is not None and set(server.peer_urls).intersection(member.peer_urls):
         return False

@@ -73,6 +73,7 @@ class CauseSearch:
         return self.evidence if has_listed_address else replace(self.evidence, addresses_after_move=addresses)
 
     def _obstacle_to_start(self) -> Obstacle | None:
+        """Find what keeps a stopped member from starting. Some tests run only if its last error points to them."""
         installation = self.installation
         obstacle = (
             listeners.taken_port(installation, self.message_id)
@@ -83,8 +84,9 @@ class CauseSearch:
             obstacle = obstacles.missing_files(installation, self.texts)
         if obstacle is None and self.message_id in ("flag-unknown", "other-api"):
             obstacle = obstacles.removed_flags(installation, self.texts)
-        if obstacle is None and self.evidence.has_failed and "wal" in self.evidence.fatal_error.lower():
-            obstacle = None if self.evidence.log_index else obstacles.wal_dir_is_mount_point(installation.host)
+        has_failed_on_wal = self.evidence.has_failed and "wal" in self.evidence.fatal_error.lower()
+        if obstacle is None and has_failed_on_wal and not self.evidence.log_index:
+            obstacle = obstacles.wal_dir_is_mount_point(installation.host)
         if obstacle is not None:
             return obstacle
         if self.evidence.data is DataState.PRESENT:
@@ -92,10 +94,11 @@ class CauseSearch:
         return None
 
     def _obstacle_to_clients(self) -> Obstacle | None:
+        """Find what keeps a running member from accepting connections."""
         # etcd reads its certificates again for each connection.
         is_tls_failing = self.member.health is Health.TLS_REJECTED
         if is_tls_failing and (obstacle := obstacles.unreadable_files(self.installation, self.texts)):
             return obstacle
-        if not self.member.responds and self.member.health is not Health.STOPPED:  # a full member refuses nothing
+        if not self.member.responds and self.member.health is not Health.STOPPED:  # at its limit, it refuses none
             return listeners.connection_limit(self.installation)
         return None

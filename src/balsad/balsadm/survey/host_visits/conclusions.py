@@ -56,7 +56,7 @@ def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterSta
 
 
 def with_hidden_quorum(facts: Facts) -> Facts:
-    """Members that run, but cannot be asked, may well have a quorum."""
+    """Change NO_QUORUM to UNKNOWN if a majority runs, and one of those members cannot be asked by clients."""
     running = [member for member in facts.members if member.host.is_running and not member.is_learner]
     is_any_hidden = any(member.host.is_hidden_from_clients for member in running)
     may_have_hidden_quorum = is_any_hidden and len(running) >= quorum_of(len(facts.voters))

@@ -41,8 +41,9 @@ _BEFORE_DATA: Final = re.compile(r"failed to verify flags|error verifying flags|
 """etcd checks its flags and loads its certificates whatever its data is."""
 _CERTIFICATE_MESSAGES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
-_UNMATCHED_ADDRESS: Final = re.compile(r'"([\w.:]+)\\?" does not match any of DNSNames')
 """Finds HOST in Go's errors `certificate is valid for A, not HOST` and `cannot validate certificate for HOST`."""
+_UNMATCHED_ADDRESS: Final = re.compile(r'"([\w.:]+)\\?" does not match any of DNSNames')
+"""Finds the address from which a peer has connected, if its certificate lacks that."""
 
 
 def with_named_settings(diagnosis: MemberDiagnosis, server: EtcdServer | None, texts: Texts) -> MemberDiagnosis:

@@ -31,12 +31,13 @@ _PACKAGE_DIRS: Final = ("/var/lib/etcd/default", "/var/lib/etcd/default.etcd")
 def find_misplaced_data(
     check: DataCheck, member: MemberFacts, installation: Installation, evidence: HostEvidence
 ) -> MisplacedData | None:
-    """Search only if the member's data directory has no keys. Raises Problem."""
+    """Look for the member's data in other directories, if its own data directory has no keys. Raises Problem."""
     host, server = installation.host, installation.next_start
     has_no_keys = evidence.revision is None or evidence.has_empty_store  # a failed start leaves an empty db file
     # In an empty directory, a member that was once replaced starts with its first ID, and exits as a removed one.
     was_rejected = evidence.data is DataState.OUTDATED and evidence.has_empty_store and not evidence.is_running
-    if not (was_rejected or evidence.data in (DataState.MISSING, DataState.DAMAGED)) or not has_no_keys:
+    is_unusable = was_rejected or evidence.data in (DataState.MISSING, DataState.DAMAGED)
+    if not (is_unusable and has_no_keys):
         return None
     if host.pod or server is None or server.settings is None:
         return None
@@ -46,14 +47,16 @@ def find_misplaced_data(
         return None
 
     # A misspelled variable still has the right path.
-    named = {name: value.rstrip("/") for name, value in values.items() if value.startswith("/") and name != "wal-dir"}
-    for path in nearby_data_dirs(host, *named.values(), *_PACKAGE_DIRS):
+    paths_by_setting = {
+        name: value.rstrip("/") for name, value in values.items() if value.startswith("/") and name != "wal-dir"
+    }
+    for path in nearby_data_dirs(host, *paths_by_setting.values(), *_PACKAGE_DIRS):
         if not _has_own_data(check, member, replace(host, data_dir=path, wal_dir="")):
             continue
         if values.get("data-dir"):
             cause, names = "set", ["data-dir"]
         else:
-            cause, names = "misspelled", [name for name, value in named.items() if value == path]
+            cause, names = "misspelled", [name for name, value in paths_by_setting.items() if value == path]
         places = printable(describe_places(check.output.text, server.settings, names, server.source), keep="")
         return MisplacedData(path=path, cause=cause if places else "unlocated", places=places)
     return None

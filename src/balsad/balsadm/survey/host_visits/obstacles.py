@@ -194,7 +194,7 @@ def data_nearby(host: MemberHost) -> str:
 
 
 def nearby_data_dirs(host: MemberHost, *further: str) -> list[str]:
-    """List all such directories that have a WAL, after those of `further`."""
+    """List the directories with a WAL among `further`, those beside the member's own, and the packages' default."""
     own = host.data_dir.rstrip("/")
     candidates = [*further, posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
     wal_dirs = [f"{directory}/member/wal" for directory in dict.fromkeys(candidates) if directory != own]
@@ -211,7 +211,10 @@ def log_elsewhere(host: MemberHost) -> Obstacle | None:
 
 
 def wal_dir_is_mount_point(host: MemberHost) -> Obstacle | None:
-    """etcd creates its WAL directory by renaming another one, which cannot replace a mount point."""
+    """Test whether `wal-dir` is itself a mount point.
+
+    etcd creates its WAL directory by renaming another one, which cannot replace a mount point.
+    """
     if not host.wal_dir or not is_mount_point(machine_of(host), host.wal_dir):
         return None
     command = host.command_from_here(command_line("findmnt", host.wal_dir))

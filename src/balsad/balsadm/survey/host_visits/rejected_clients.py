@@ -36,7 +36,9 @@ _REJECTION: Final = re.compile(r'rejected connection(?! on peer).*error(?:": ?| 
 _CLIENT: Final = re.compile(r'(?:"remote-addr": ?|from )"\[?([0-9a-fA-F.:]+?)\]?:\d+"')
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)[.,]?\d*(Z|[+-]\d\d:?\d\d)?")
 _ATTEMPTS_MIN: Final = 3
+"""In how many different seconds a client must have been rejected."""
 _PAUSE_S_MAX: Final = 150
+"""After a longer pause, a client no longer counts as trying."""
 _SLACK_S: Final = 5
 
 
@@ -58,6 +60,7 @@ def _for_descriptors(installation: Installation) -> RejectedClients | None:
 
 
 def _for_certificates(installation: Installation) -> RejectedClients | None:
+    """Find in the member's log the clients that it keeps rejecting for the dates of their certificates."""
     host, server = installation.host, installation.server
     urls = (*host.client_urls, *(server.endpoints if server else ()))
     has_supervisor = host.is_certain or host.start or host.pod or host.manifest

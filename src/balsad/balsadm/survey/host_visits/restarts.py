@@ -44,18 +44,22 @@ def judge_restarts(record: RestartRecord) -> Restarts | None:
     """Return the number of deaths and the cause of the last; None if there are too few."""
     if record.is_start_pending:
         return Restarts(cause="start-pending", count=record.count)
-    runs = [record.lines] if record.has_only_last_run else _ended_runs(record.lines)[::-1][: record.count]
+    if record.has_only_last_run:
+        runs: list[Sequence[str]] = [record.lines]
+    else:
+        newest_first = _ended_runs(record.lines)[::-1]
+        runs = newest_first[: record.count]
     deaths = [run for run in runs if any(map(_SERVING.search, run))]
     count = len(deaths) + record.has_only_last_run
     if count < RESTARTS_MIN:
         return None
 
-    end = deaths[0][-_LAST_LINES:]
-    exit_line = with_log(MemberDiagnosis(member="", host=""), end)
+    last_lines = deaths[0][-_LAST_LINES:]
+    exit_line = with_log(MemberDiagnosis(member="", host=""), last_lines)
     if exit_line.is_fatal:
         cause = "out-of-memory" if exit_line.message_id == "out-of-memory" else "fatal"
         return Restarts(cause=cause, count=count, log_line=exit_line.log_line)
-    is_signalled = any(message.id == "stopped-by-signal" for line in end for message in find_messages(line))
+    is_signalled = any(message.id == "stopped-by-signal" for line in last_lines for message in find_messages(line))
     if is_signalled:
         return Restarts(cause="probe" if record.has_only_last_run else "signal", count=count)
     return Restarts(cause="killed", count=count)

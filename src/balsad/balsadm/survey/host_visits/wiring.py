@@ -5,6 +5,9 @@ host that no other member has, and this machine's own server is always included.
 
 A link becomes the `Obstacle` of the members that it keeps from serving, so that no repair of data is offered for them.
 Any other link is a finding of its own.
+
+A *link* (`BrokenLink`) is one fault on the way to a URL. A *node* is a member with its host and its server's
+settings, as that check needs it. A cluster is *unformed* if none of its members has ever served.
 """
 
 from __future__ import annotations
@@ -46,17 +49,25 @@ _OF_FIRST_START: Final = (Cause.FIRST_START, Cause.OTHER_PEER_URL, Cause.NOT_ADD
 def with_broken_links(
     sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], answered: Collection[str]
 ) -> Facts:
-    """`answered` are the members that the operator has declared lost or moved: their old URLs no longer matter."""
+    """Check the members' URLs, and add each broken link to the facts.
+
+    `answered` are the members that the operator has declared lost or moved: their old URLs no longer matter.
+    """
     if sources.session.connection.statefulset is not None:  # its settings and its network are Kubernetes' matter
         return facts
     texts, detected = sources.output.text, sources.session.connection.detected
-    is_unformed = _is_unformed(facts) and not (detected is not None and detected.has_data)
+    has_local_data = detected is not None and detected.has_data
+    is_unformed = _is_unformed(facts) and not has_local_data
+
+    # Describe each member as a node, and read its host.
     members = [member for member in facts.members if not member.is_zombie]
     nodes = on_all(members, lambda member: _node(member, visits.get(member.name), facts, is_unformed=is_unformed))
     nodes = [Node(name=node.name) if node.name in answered else node for node in nodes]
     nodes = _without_duplicates(read_nodes(_with_local_server(sources, nodes)), visits)
     if is_unformed and not answered:
         nodes = with_intended_list(nodes)
+
+    # Follow the URLs, and record the results.
     links = follow_urls(nodes, texts)
     links += _unresolved_here([member for member in members if member.name not in answered], links)
 
@@ -72,11 +83,14 @@ def with_broken_links(
 
 
 def _with_reached_members(facts: Facts, nodes: Sequence[Node]) -> Facts:
+    """Record for each member whether the host of another one can connect to its peer port."""
+
     def is_reached(member: MemberFacts) -> bool:
         ports = [port_of(url) for url in tcp_urls(member.peer_urls)]
         return any(node.view.connects.get(port) for node in nodes if node.name != member.name for port in ports)
 
-    return replace(facts, members=tuple(replace(own, is_reached_by_peer=is_reached(own)) for own in facts.members))
+    members = tuple(replace(member, is_reached_by_peer=is_reached(member)) for member in facts.members)
+    return replace(facts, members=members)
 
 
 def _is_unformed(facts: Facts) -> bool:
@@ -92,6 +106,7 @@ def _is_empty(member: MemberFacts) -> bool:
 
 
 def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed: bool) -> Node:
+    """Describe a member for the check. The node gets a host and a server only if its visit has found usable ones."""
     evidence = member.host
     has_no_keys = _is_empty(member) or evidence.has_empty_store or evidence.access is not HostAccess.EXAMINED
     has_log = evidence.position is not None and evidence.position.has_log
@@ -105,7 +120,8 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
         has_own_log=has_log and not evidence.data_of and not is_unformed,
         is_rejected=member.health is Health.TLS_REJECTED,
         logs_unknown_ca=any(
-            (own.member, own.message_id) == (member.name, "authority-unknown") for own in facts.diagnoses
+            (diagnosis.member, diagnosis.message_id) == (member.name, "authority-unknown")
+            for diagnosis in facts.diagnoses
         ),
     )
     if visit is None or evidence.access not in (HostAccess.EXAMINED, HostAccess.UNCLEAR):
@@ -129,9 +145,11 @@ def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
     """Take the one server on the host whose `initial-cluster` has a member of this cluster."""
     listed = {url for member in facts.members for url in member.peer_urls}
     with suppress(Problem):  # the visit has reported that
-        found = find_installed(host, with_containers=False)
-        related = [own for own in found if any(url in listed for _, url in own.initial_peers)]
-        related = [own for own in related if not any(_is_server_of(other, own, node) for other in facts.members)]
+        related = []
+        for installed in find_installed(host, with_containers=False):
+            names_a_member = any(url in listed for _, url in installed.initial_peers)
+            if names_a_member and not any(_is_server_of(other, installed, node) for other in facts.members):
+                related.append(installed)
         if len(related) == 1 and shares_network(host, server := _with_files(related[0].server, host)):
             return replace(node, host=_host_of(server, host), server=server, is_running=related[0].is_running)
     return node
@@ -147,7 +165,9 @@ def _is_server_of(other: MemberFacts, found: InstalledMember, node: Node) -> boo
 
 def _with_files(server: EtcdServer, host: MemberHost) -> EtcdServer:
     """Replace a process by its unit or manifest, which shows where the settings are stored. Raises Problem."""
-    origins = (own for own in survey_host(host).servers if own.is_origin_of(server) and own.flags == server.flags)
+    origins = (
+        stored for stored in survey_host(host).servers if stored.is_origin_of(server) and stored.flags == server.flags
+    )
     return replace(next(origins, server), pid=server.pid)
 
 
@@ -162,26 +182,29 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
     if detected is None or detected.has_data or any(node.host is not None and not node.host.ssh for node in nodes):
         return list(nodes)
     with suppress(Problem):  # this machine has no shell
-        for found in find_installed(with_containers=False):
-            server = _with_files(found.server, MemberHost(name="-"))
+        for installed in find_installed(with_containers=False):
+            server = _with_files(installed.server, MemberHost(name="-"))
             host = _host_of(server, MemberHost(name=server.name, peer_urls=server.peer_urls))
             is_retired = os.path.isfile(f"{server.data_dir}/member")
-            if server.name != detected.member or not found.is_configured or is_retired:
+            if server.name != detected.member or not installed.is_configured or is_retired:
                 continue
             if not shares_network(host, server):
                 break
             listed = next((node for node in nodes if set(node.peer_urls).intersection(server.peer_urls)), None)
             if listed is not None and listed.host is None and not listed.serves:
-                own = replace(listed, host=host, server=server, is_running=found.is_running)
-                return [own if node is listed else node for node in nodes]
+                local = replace(listed, host=host, server=server, is_running=installed.is_running)
+                return [local if node is listed else node for node in nodes]
             if listed is None:
-                own = Node(name=server.name, peer_urls=server.peer_urls, is_new=True, is_listed=False)
-                return [*nodes, replace(own, host=host, server=server, is_running=found.is_running)]
+                local = Node(name=server.name, peer_urls=server.peer_urls, is_new=True, is_listed=False)
+                return [*nodes, replace(local, host=host, server=server, is_running=installed.is_running)]
     return list(nodes)
 
 
 def _without_duplicates(nodes: Sequence[Node], visits: Mapping[str, Visit]) -> list[Node]:
-    """A wrong name or URL may lead two visits to one server. It belongs to the member that was recognized there."""
+    """Leave each server to one node, and sort the nodes by name.
+
+    A wrong name or URL may lead two visits to one server. It belongs to the member that was recognized there.
+    """
 
     def is_recognized(node: Node) -> bool:
         return node.name in visits and visits[node.name].installation.server is not None
@@ -197,24 +220,27 @@ def _without_duplicates(nodes: Sequence[Node], visits: Mapping[str, Visit]) -> l
 
 
 def _have_one_server(node: Node, other: Node) -> bool:
-    """The path alone does not show it: servers that share a network may each have their own file system."""
+    """Whether two nodes describe the same server: one host, one name and one data directory.
+
+    The path alone does not show it: servers that share a network may each have their own file system.
+    """
     if node.server is None or other.server is None or not node.is_beside(other):
         return False
     return (node.server.name, node.server.data_dir) == (other.server.name, other.server.data_dir)
 
 
 def _unresolved_here(members: Sequence[MemberFacts], links: Sequence[BrokenLink]) -> list[BrokenLink]:
-    """Name the hosts that ssh has not even tried to reach."""
-    found = []
+    """Report the members whose host name this machine cannot resolve, unless `links` already has a fault for them."""
+    unresolved = []
     for member in members:
-        host, is_named = member.host, any(link.member == member.name for link in links)
+        host, has_link = member.host, any(link.member == member.name for link in links)
         is_unresolved = host.access is HostAccess.UNREACHABLE and "could not resolve hostname" in host.reason.lower()
-        if is_unresolved and not is_named and not member.health.is_running:
+        if is_unresolved and not has_link and not member.health.is_running:
             name = hostname_of(host.host)
             facts = {"name": name, "other": socket.gethostname(), "member": member.name}
             test = command_line("getent", "hosts", name)
-            found.append(BrokenLink(cause=Cause.UNRESOLVED, member=member.name, facts=facts, test=test))
-    return found
+            unresolved.append(BrokenLink(cause=Cause.UNRESOLVED, member=member.name, facts=facts, test=test))
+    return unresolved
 
 
 def _remedy(link: BrokenLink, node: Node | None, facts: Facts, texts: Texts) -> Advice:
@@ -230,8 +256,8 @@ def _remedy(link: BrokenLink, node: Node | None, facts: Facts, texts: Texts) -> 
         return chain(balsadm("member remove", node.id, "--gone"), balsadm("recover member", name, "--peer-url", url))
     supervisor = supervisor_of(node.host)
     if node.serves:  # `balsadm restart` needs the member's client URL
-        own = supervisor.restart_command() if link.cause in _OF_CLIENT_URLS else ""
-        return own or balsadm("restart", node.name)
+        restart = supervisor.restart_command() if link.cause in _OF_CLIENT_URLS else ""
+        return restart or balsadm("restart", node.name)
     start, member = supervisor.background_start_command(), _member_of(facts, node)
     if not start or not (node.is_new or node.is_running):
         return RECOVER
@@ -248,12 +274,19 @@ def _remedy(link: BrokenLink, node: Node | None, facts: Facts, texts: Texts) -> 
 
 
 def _member_of(facts: Facts, node: Node) -> MemberFacts | None:
-    """The list of a cluster that has never formed comes from one member's settings, and may have other names."""
+    """Find the node's member by its name, or else by a peer URL.
+
+    The list of a cluster that has never formed comes from one member's settings, and may have other names.
+    """
     by_url = (member for member in facts.members if set(member.peer_urls).intersection(node.peer_urls))
     return next((member for member in facts.members if member.name == node.name), next(by_url, None))
 
 
 def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[str, Node]) -> Facts:
+    """Make the link the obstacle of the members that it keeps from serving, or else add it to `facts.broken_links`.
+
+    Those are the member whose URL is broken or, if that one works, the members that cannot reach it.
+    """
     obstacle = Obstacle(id=link.cause.value, command=command, facts=link.facts, link=link)
 
     def failing(names: Sequence[str]) -> list[MemberFacts]:
@@ -261,24 +294,27 @@ def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[s
         return [member for member in members if member is not None and _is_failing(member, link)]
 
     is_listed = nodes.get(link.member, Node(name="")).is_listed
-    victims = (failing([link.member]) or failing(link.sources)) if is_listed else []
-    blocked = {member.id + member.name for member in victims if member.host.obstacle is None}
+    affected = (failing([link.member]) or failing(link.sources)) if is_listed else []
+    blocked = {member.id + member.name for member in affected if member.host.obstacle is None}
     if not blocked:
         return replace(facts, broken_links=(*facts.broken_links, obstacle))
-    members = [
-        replace(member, host=replace(member.host, obstacle=obstacle, addresses_after_move=()))
-        if member.id + member.name in blocked
-        else member
-        for member in facts.members
-    ]
+    members = []
+    for member in facts.members:
+        if member.id + member.name in blocked:
+            members.append(replace(member, host=replace(member.host, obstacle=obstacle, addresses_after_move=())))
+        else:
+            members.append(member)
     if link.cause in _OF_FIRST_START:  # etcd's error about those is a dump of the whole member list
-        names = {member.name for member in victims}
-        diagnoses = (replace(own, log_line="") if own.member in names else own for own in facts.diagnoses)
+        names = {member.name for member in affected}
+        diagnoses = (
+            replace(diagnosis, log_line="") if diagnosis.member in names else diagnosis for diagnosis in facts.diagnoses
+        )
         facts = replace(facts, diagnoses=tuple(diagnoses))
     return replace(facts, members=tuple(members))
 
 
 def _is_failing(member: MemberFacts, link: BrokenLink) -> bool:
+    """Whether the member has a failure that this kind of link can explain."""
     if link.cause in _OF_CLIENT_URLS:  # it may serve, and only be reached here
         return not member.health.is_serving
     return not member.health.is_serving and not member.leader_id

@@ -1,4 +1,9 @@
-"""The links from a name to an open connection. Each rule is pure, and yields the faults of one node's URLs.
+"""The rules for names, addresses, listeners and connections, which `check.py` applies to each member. Pure
+functions.
+
+A `Node` is a member with what its host shows (`node.view`). Each rule yields the faults (`BrokenLink`) of one
+node's URLs. The *target* owns a URL, and the *sources* are the other nodes, which connect to it. In the facts of
+a fault, `right` is the corrected setting, and `variant` selects the wording of the message.
 
 A URL need not have an address of its member's host, nor the port at which that listens: NAT, a proxy or a load
 balancer may be between them. So such a difference is a fault only if no connection opens.
@@ -47,14 +52,19 @@ def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
 
 
 def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node]) -> bool:
-    found = source.resolve(url)
-    if not found or as_address(hostname_of(url)) or hostname_of(url) == "localhost" or source.is_beside(target):
+    """Whether the source resolves the URL's name to another member's listener, or to an address that it cannot
+    reach.
+    """
+    resolved = source.resolve(url)
+    if not resolved or as_address(hostname_of(url)) or hostname_of(url) == "localhost" or source.is_beside(target):
         return False
-    if not set(found).isdisjoint(target.addresses):
+    if not set(resolved).isdisjoint(target.addresses):
         return False
     for other in (node for node in nodes if node is not target and not node.is_beside(target)):
-        is_there = not set(found).isdisjoint(other.addresses) or (other is source and all(map(is_loopback, found)))
-        if is_there and any(_covers(own, found, url) for own in other.urls(LISTEN_PEER)):
+        is_there = not set(resolved).isdisjoint(other.addresses) or (
+            other is source and all(map(is_loopback, resolved))
+        )
+        if is_there and any(_covers(listen_url, resolved, url) for listen_url in other.urls(LISTEN_PEER)):
             return True
     # With split DNS, another address is right if it leads to the member.
     is_closed = source.view.connects.get(port_of(url)) is False
@@ -66,11 +76,11 @@ def _address_of(target: Node, nodes: Sequence[Node]) -> str:
     resolved = addresses_of(target.peer_urls[0], nodes)
     if target.addresses:
         listened = [hostname_of(url) for url in target.urls(LISTEN_PEER)]
-        own = [address for address in target.addresses if address in resolved or address in listened]
+        candidates = [address for address in target.addresses if address in resolved or address in listened]
     else:
-        own = list(resolved - {address for node in nodes for address in node.addresses})
-    own = own or target.addresses
-    return own[0] if len(own) == 1 else ""
+        candidates = list(resolved - {address for node in nodes for address in node.addresses})
+    candidates = candidates or target.addresses
+    return candidates[0] if len(candidates) == 1 else ""
 
 
 def missing_addresses(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -81,10 +91,12 @@ def missing_addresses(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
     if node.has_moved and not is_in_place:
         return
     for setting in (LISTEN_PEER, LISTEN_CLIENT):
-        if lacking := [url for url in node.urls(setting) if is_foreign(hostname_of(url), node)]:
-            own = own_address(node, nodes) or "0.0.0.0"
-            right = dict.fromkeys(with_host(url, own) if url in lacking else url for url in node.urls(setting))
-            yield node.broken(Cause.ADDRESS_MISSING, setting, address=hostname_of(lacking[0]), right=",".join(right))
+        if foreign_urls := [url for url in node.urls(setting) if is_foreign(hostname_of(url), node)]:
+            address = own_address(node, nodes) or "0.0.0.0"
+            right = dict.fromkeys(with_host(url, address) if url in foreign_urls else url for url in node.urls(setting))
+            yield node.broken(
+                Cause.ADDRESS_MISSING, setting, address=hostname_of(foreign_urls[0]), right=",".join(right)
+            )
 
 
 def is_foreign(host: str, node: Node) -> bool:
@@ -96,8 +108,8 @@ def is_foreign(host: str, node: Node) -> bool:
 def own_address(node: Node, nodes: Sequence[Node]) -> str | None:
     """Return the address of its host that its peer URL has, or else the only one."""
     listed = {address for url in tcp_urls(node.peer_urls) for address in addresses_of(url, nodes)}
-    own = [address for address in node.addresses if address in listed] or node.addresses
-    return own[0] if len(own) == 1 else None
+    candidates = [address for address in node.addresses if address in listed] or node.addresses
+    return candidates[0] if len(candidates) == 1 else None
 
 
 def unserved_peer_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -111,8 +123,11 @@ def unserved_peer_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
         return
     right = with_host(urls[0], own_address(node, nodes) or "0.0.0.0")
     # If its own settings agree with each other, the list is the more likely to be wrong.
-    is_consistent = any(may_serve(own, url) for own in node.urls(LISTEN_PEER) for url in node.urls(ADVERTISE_PEER))
-    variant = "list" if is_consistent and urls[0] not in node.urls(ADVERTISE_PEER) and not node.is_new else ""
+    is_consistent = any(
+        may_serve(listen_url, url) for listen_url in node.urls(LISTEN_PEER) for url in node.urls(ADVERTISE_PEER)
+    )
+    is_list_wrong = is_consistent and urls[0] not in node.urls(ADVERTISE_PEER) and not node.is_new
+    variant = "list" if is_list_wrong else ""
     facts = {"url": urls[0], "right": right, "member_id": node.id, "variant": variant}
     yield node.broken(Cause.PEER_URL_UNSERVED, LISTEN_PEER, **facts)
 
@@ -134,16 +149,25 @@ def unserved_client_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLi
 
 def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> bool:
     """Whether connections to a URL certainly do not arrive at the listeners of this setting."""
-    local = addresses_of(url, nodes).intersection(node.addresses)
+    local_addresses = addresses_of(url, nodes).intersection(node.addresses)
     if is_loopback(hostname_of(url)):
-        local = set(node.resolve(url))
-    direct = [own for name in (LISTEN_PEER, LISTEN_CLIENT) for own in node.urls(name) if _covers(own, local, url)]
-    if direct:  # no proxy can have that port
-        return not any(own in node.urls(setting) and urlsplit(own).scheme == urlsplit(url).scheme for own in direct)
-    if not local and any(may_serve(own, url) for own in node.urls(setting)):
+        local_addresses = set(node.resolve(url))
+    port_owners = [
+        listen_url
+        for name in (LISTEN_PEER, LISTEN_CLIENT)
+        for listen_url in node.urls(name)
+        if _covers(listen_url, local_addresses, url)
+    ]
+    if port_owners:  # no proxy can have that port
+        return not any(
+            listen_url in node.urls(setting) and urlsplit(listen_url).scheme == urlsplit(url).scheme
+            for listen_url in port_owners
+        )
+    if not local_addresses and any(may_serve(listen_url, url) for listen_url in node.urls(setting)):
         return False
     results = {source.view.connects.get(port_of(url)) for source in nodes}
-    return False in results and True not in results
+    has_failed, has_connected = False in results, True in results  # None: that host has not tried
+    return has_failed and not has_connected
 
 
 def _covers(listen_url: str, addresses: Sequence[str] | set[str], url: str) -> bool:
@@ -183,6 +207,7 @@ def _listens(node: Node, url: str, nodes: Sequence[Node]) -> bool:
 
 
 def _sources(target: Node, nodes: Sequence[Node]) -> list[Node]:
+    """List the other nodes whose view of the target counts: their host is known, has not moved, and uses no proxy."""
     asked = [node for node in nodes if node is not target and node.host is not None]
     return [node for node in asked if not node.has_moved and not node.uses_proxy]
 

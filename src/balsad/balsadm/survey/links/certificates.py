@@ -1,7 +1,10 @@
-"""Whether each side accepts the other's certificate. The rule is pure: it compares the files, so no member must run.
+"""The rule of `check.py` for TLS: whether each side accepts the other's certificate.
 
-Peers verify each other in both directions. The files of the client port are compared only if a handshake there has
-failed, because clients may trust another CA than the members do.
+It is pure, and compares the files that were read from the hosts, so no member must run. A `Node` is a member with
+those files. `prefix` selects the port by the names of its settings: "peer-", or empty for the client port.
+
+Peers verify each other in both directions. The files of the client port are compared only if a handshake there
+has failed, because clients may trust another CA than the members do.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ Chain = tuple[x509.Certificate, ...]
 
 
 def rejected_certificates(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
+    """Yield the faults of a node's certificates and CA files, those of the peer port first."""
     peers = [other for other in nodes if other is not node and other.server is not None]
     if _has_tls(node, node.peer_urls, LISTEN_PEER) and len(nodes) > 1:
         yield from _distrust(node, peers, "peer-")
@@ -41,7 +45,7 @@ def _path(node: Node, setting: str) -> str:
 
 
 def _chain(node: Node, setting: str) -> Chain:
-    """Empty if the file cannot be read. etcd names such a file itself."""
+    """Parse the file that a setting names. The result is empty if it is unreadable, which etcd reports itself."""
     return _parse(node.view.certificates.get(_path(node, setting), ""))
 
 
@@ -68,23 +72,34 @@ def _rejected_file(verifier: Node, owner: Node, prefix: str) -> str | None:
 
 
 def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[BrokenLink]:
-    """Blame the node only if no other member is in more conflicts: that one differs from the rest."""
+    """Yield the mismatches between the node and its peers, where a CA file lacks the issuer of a certificate.
+
+    Two members share each mismatch. It is reported for the one with the most conflicts, which differs from the
+    rest.
+    """
     everyone, ca_setting = [node, *peers], f"{prefix}trusted-ca-file"
 
-    def conflicts(own: Node) -> tuple[int, bool, bool]:
-        others = [other for other in everyone if other is not own]
-        count = sum(bool(_rejected_file(own, other, prefix) or _rejected_file(other, own, prefix)) for other in others)
-        return count, bool(_rejected_file(own, own, prefix)), not own.serves
+    def is_mismatch(first: Node, second: Node) -> bool:
+        return bool(_rejected_file(first, second, prefix) or _rejected_file(second, first, prefix))
+
+    def conflicts(member: Node) -> tuple[int, bool, bool]:
+        count = sum(is_mismatch(member, other) for other in everyone if other is not member)
+        rejects_itself = bool(_rejected_file(member, member, prefix))
+        return count, rejects_itself, not member.serves
 
     if any(conflicts(peer) > conflicts(node) for peer in peers):
         return
     if not prefix and any(_rejected_file(peer, peer, prefix) for peer in peers):
         return  # this cluster has one CA for its servers, and another for its clients
+
+    # A peer rejects the node's certificate.
     for peer in peers:
         if setting := _rejected_file(peer, node, prefix):
             issuer = _chain(node, setting)[0].issuer.rfc4514_string()
             facts = {"file": _path(node, setting), "ca_file": _path(peer, ca_setting), "issuer": issuer}
             yield node.broken(Cause.CERTIFICATE_ISSUER, setting, other=peer.place, **facts)
+
+    # The node rejects a peer's certificate.
     for peer in peers:
         if setting := _rejected_file(node, peer, prefix):
             facts = {"file": _path(peer, setting), "ca_file": _path(node, ca_setting)}
@@ -92,8 +107,9 @@ def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[Broken
         elif prefix and _lacks_ca_file(node) and _chain(peer, ca_setting):
             facts = {"variant": "unset", "ca_file": _path(peer, ca_setting)}
             yield node.broken(Cause.CA_FILE, ca_setting, other=peer.place, **facts)
+
     # If no member has a CA file, only a log shows that the system's CAs are not enough.
-    if prefix and _lacks_ca_file(node) and any(own.logs_unknown_ca for own in everyone):
+    if prefix and _lacks_ca_file(node) and any(member.logs_unknown_ca for member in everyone):
         if all(peer.value(ca_setting) == "" for peer in peers):
             issuer = _chain(node, "peer-cert-file")[0].issuer.rfc4514_string()
             yield node.broken(Cause.CA_FILE, ca_setting, issuer=issuer, variant="nowhere")
@@ -105,7 +121,7 @@ def _lacks_ca_file(node: Node) -> bool:
 
 
 def _defects(node: Node, nodes: Sequence[Node], setting: str, urls: Sequence[str]) -> Iterator[BrokenLink]:
-    """Check the certificate that it presents at these URLs."""
+    """Check the dates, names and usage of the certificate that the node presents at these URLs."""
     if not (chain := _chain(node, setting)):
         return
     leaf, file = chain[0], _path(node, setting)

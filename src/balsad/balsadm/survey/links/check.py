@@ -81,7 +81,7 @@ def follow_urls(nodes: Sequence[Node], texts: Texts, causes: Collection[Cause] =
 
 
 def _place_of(node: Node, setting: str, texts: Texts) -> str:
-    """Say where a setting is stored or, if it is not set, where the others are."""
+    """Say where a setting is stored or, if it is not set, where the member's other settings are."""
     server = node.server
     if server is None or server.settings is None:
         return ""
@@ -94,9 +94,11 @@ def _place_of(node: Node, setting: str, texts: Texts) -> str:
         if place := describe_places(texts, settings, misspelled, server.source):
             return texts("setting.misspelled", place=place)
     files = [path for path in settings.environment_files if path in settings.files]
-    return places or settings.config_path or next(reversed(files), server.manifest or server.unit or server.source)
+    fallback = files[-1] if files else (server.manifest or server.unit or server.source)
+    return places or settings.config_path or fallback
 
 
 def _printable(link: BrokenLink, place: str) -> BrokenLink:
+    """Add the member and the place of the setting to the link's facts, and make them safe to print."""
     facts = {name: printable(str(value), keep="") for name, value in {**link.facts, "place": place}.items()}
     return replace(link, facts={**facts, "member": link.member})

@@ -1,4 +1,9 @@
-"""Whether a member's settings are its own, and those for its first start fit the member list. The rules are pure."""
+"""The rules of `check.py` for a member's identity: its settings must be its own, and fit the member list.
+
+A `Node` is a member with its settings. A *newcomer* has yet to join (`is_new`), so etcd still reads its
+`initial-*` settings. Each rule is pure, and yields the faults of one node. In the facts of a fault, `right` is
+the corrected value, and `variant` selects the wording of the message.
+"""
 
 from __future__ import annotations
 
@@ -48,9 +53,11 @@ def copied_client_url(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         hosts = {host for host in map(hostname_of, other.peer_urls) if not is_loopback(host)} - {own_host}
         listened = other.urls(LISTEN_CLIENT) or node.urls(LISTEN_CLIENT)
         # With the same address and port, a proxy on the other host and its member would exclude each other.
-        is_its_own = other.server is None or set(urls) <= set(other.urls(ADVERTISE_CLIENT))
-        is_there = all(hostname_of(url) in hosts and any(may_serve(own, url) for own in listened) for url in urls)
-        if is_there and is_its_own:
+        is_advertised_by_other = other.server is None or set(urls) <= set(other.urls(ADVERTISE_CLIENT))
+        is_at_other_listener = all(
+            hostname_of(url) in hosts and any(may_serve(listen_url, url) for listen_url in listened) for url in urls
+        )
+        if is_at_other_listener and is_advertised_by_other:
             right = with_host(urls[0], own_host)
             yield node.broken(Cause.CLIENT_URL_COPIED, ADVERTISE_CLIENT, other=other.name, right=right)
 
@@ -67,37 +74,45 @@ def with_intended_list(nodes: Sequence[Node]) -> list[Node]:
     lists = [frozenset(node.server.initial_peers) for node in nodes if node.server is not None]
     agreed, count = next(iter(Counter(lists).most_common(1)), (frozenset(), 0))
     entries = sorted(agreed)
-    if 2 * count <= len(lists) or len(dict(entries)) < len(entries) or not entries:
+    has_majority = 2 * count > len(lists)
+    has_repeated_name = len(dict(entries)) < len(entries)
+    if not has_majority or has_repeated_name or not entries:
         return [replace(node, is_new=False) for node in nodes]
     intended = []
     for node in (node for node in nodes if node.server is not None):
-        own = [entry for entry in entries if leads_to(entry[1], node, nodes)]
-        if len(own) != 1:  # NAT, or several members on one host
-            own = [entry for entry in entries if entry[1] in node.urls(ADVERTISE_PEER)]
-        own = own or [entry for entry in entries if entry[0] == node.value("name")]
-        if own:
-            intended.append(replace(node, name=own[0][0], peer_urls=(own[0][1],), is_listed=True))
+        # Find the node's entry by its host's address, else by its advertised URL, else by its name.
+        matches = [(name, url) for name, url in entries if leads_to(url, node, nodes)]
+        if len(matches) != 1:  # NAT, or several members on one host
+            matches = [(name, url) for name, url in entries if url in node.urls(ADVERTISE_PEER)]
+        matches = matches or [(name, url) for name, url in entries if name == node.value("name")]
+        if matches:
+            name, url = matches[0]
+            intended.append(replace(node, name=name, peer_urls=(url,), is_listed=True))
     found = {node.name for node in intended}
     return [*intended, *(Node(name=name, peer_urls=(url,), is_new=True) for name, url in entries if name not in found)]
 
 
 def wrong_peer_url(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
     """Find a newcomer that advertises other peer URLs than it is listed with."""
-    listed, own = tcp_urls(node.peer_urls), node.urls(ADVERTISE_PEER)
+    listed, advertised = tcp_urls(node.peer_urls), node.urls(ADVERTISE_PEER)
     if not node.is_new or node.has_own_log:
         return
-    if not own or not listed or _canonical(own, node) == _canonical(listed, node):
+    if not advertised or not listed or _canonical(advertised, node) == _canonical(listed, node):
         return
     right = ",".join(listed)
+
+    # Decide whether the setting is wrong, or the member was added with a wrong URL.
     is_in_own_list = node.server is not None and any(url in listed for _, url in node.server.initial_peers)
     is_listened = any(may_serve(url, listed[0]) for url in node.urls(LISTEN_PEER))
     schemes = {urlsplit(url).scheme for other in nodes if other is not node for url in other.peer_urls}
-    has_odd_scheme = urlsplit(listed[0]).scheme in schemes and urlsplit(own[0]).scheme not in schemes
+    has_odd_scheme = urlsplit(listed[0]).scheme in schemes and urlsplit(advertised[0]).scheme not in schemes
     is_list_right = has_odd_scheme or (is_in_own_list and is_listened and leads_to(listed[0], node, nodes))
     if is_list_right or not _is_formed(nodes):
         yield node.broken(Cause.FIRST_START, ADVERTISE_PEER, right=right, variant="listed")
     else:
-        yield node.broken(Cause.OTHER_PEER_URL, ADVERTISE_PEER, listed=right, name=node.value("name"), url=own[0])
+        yield node.broken(
+            Cause.OTHER_PEER_URL, ADVERTISE_PEER, listed=right, name=node.value("name"), url=advertised[0]
+        )
 
 
 def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -108,20 +123,20 @@ def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
     if node.server is None or name is None or initial is None or _uses_discovery(node):
         return
     members = [other for other in nodes if other.is_listed]
-    given = {url: entry for entry, url in node.server.initial_peers}
+    names_by_url = {url: entry for entry, url in node.server.initial_peers}
     if not node.is_listed:
-        if any(url in given for other in members for url in other.peer_urls):
+        if any(url in names_by_url for other in members for url in other.peer_urls):
             yield node.broken(Cause.NOT_ADDED, name=name, url=",".join(node.peer_urls))
         return
-    entries = [item.partition("=")[0] for item in initial.split(",")]
-    if name not in entries and name in map(str.strip, entries):
+    initial_names = [item.partition("=")[0] for item in initial.split(",")]
+    if name not in initial_names and name in map(str.strip, initial_names):
         yield node.broken(Cause.FIRST_START, "initial-cluster", variant="spaces")
-    own_entry = next((given[url] for url in node.peer_urls if url in given), name)
+    own_entry = next((names_by_url[url] for url in node.peer_urls if url in names_by_url), name)
     if own_entry != name:
         yield node.broken(Cause.FIRST_START, "name", right=own_entry, variant="name")
 
-    if _canonical(given, node) != _canonical((url for other in members for url in other.peer_urls), node):
-        right = [f"{_name_in_list(other, url, given)}={url}" for other in members for url in other.peer_urls]
+    if _canonical(names_by_url, node) != _canonical((url for other in members for url in other.peer_urls), node):
+        right = [f"{_name_in_list(other, url, names_by_url)}={url}" for other in members for url in other.peer_urls]
         yield node.broken(Cause.FIRST_START, "initial-cluster", right=",".join(sorted(right)), variant="list")
     if _is_formed(nodes) and node.value("initial-cluster-state") == "new" and not _is_founder(node, node):
         if founder := next((other for other in nodes if _is_founder(node, other)), None):
@@ -139,9 +154,12 @@ def _is_formed(nodes: Sequence[Node]) -> bool:
     return not all(node.is_new for node in nodes)
 
 
-def _name_in_list(member: Node, url: str, given: dict[str, str]) -> str:
-    """A member that has not started is listed without a name."""
-    return member.name if member.name != member.id else given.get(url) or member.value("name") or member.name
+def _name_in_list(member: Node, url: str, names_by_url: dict[str, str]) -> str:
+    """Return the name for a member's entry in a corrected `initial-cluster`.
+
+    A member that has not started is listed without a name.
+    """
+    return member.name if member.name != member.id else names_by_url.get(url) or member.value("name") or member.name
 
 
 def _is_founder(node: Node, witness: Node) -> bool:
@@ -151,7 +169,10 @@ def _is_founder(node: Node, witness: Node) -> bool:
 
 
 def _canonical(urls: Iterable[str], node: Node) -> set[object]:
-    """etcd also takes two URLs for equal if their names resolve to the same address."""
+    """Reduce each URL to its scheme, resolved address and port, for a comparison.
+
+    etcd also takes two URLs for equal if their names resolve to the same address.
+    """
     canonical: set[object] = set()
     for url in urls:
         if tcp_urls([url]):

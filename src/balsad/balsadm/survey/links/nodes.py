@@ -1,4 +1,9 @@
-"""`Node`: a member with its settings and with what its host sees. `read_nodes` asks each host once."""
+"""`Node`: the input of the check of the URLs (`check.py`). It is a member with its settings and its host's view.
+
+The caller builds the nodes. `read_nodes` then asks each host once for its `view`: its addresses and listeners,
+how it resolves the members' names, which of their ports it can reach, and its certificates. The other functions
+are helpers for URLs, which the rules share.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +59,7 @@ class Node:
     has_own_log: bool = False
     """Whether it has a WAL of this cluster. etcd then ignores the settings for a first start."""
     is_listed: bool = True
+    """False for a server that is set up for the cluster, and is not in the member list."""
     has_moved: bool = False
     """Whether its host may have a new address, which a repair gives the member."""
     is_in_container: bool = False
@@ -61,6 +67,7 @@ class Node:
     is_rejected: bool = False
     """Whether the TLS handshake at its client URL has failed."""
     logs_unknown_ca: bool = False
+    """Whether its log says that a certificate is signed by an unknown CA."""
 
     @property
     def place(self) -> str:
@@ -68,7 +75,7 @@ class Node:
         return self.name if self.host is None else self.host.ssh or socket.gethostname()
 
     def value(self, setting: str) -> str | None:
-        """None if it is unknown: a start script or the supervisor may supply it."""
+        """Return the value of a setting, or its default. None if a start script or the supervisor may supply it."""
         if self.server is None or self.server.settings is None:
             return None
         value = self.server.flags.get(setting)
@@ -91,7 +98,11 @@ class Node:
     def addresses(self) -> list[str]:
         """Those at which other hosts may reach its host."""
         addresses = filter(None, map(as_address, self.view.addresses))
-        return [own for own in addresses if not is_loopback(own) and not ipaddress.ip_address(own).is_link_local]
+        return [
+            address
+            for address in addresses
+            if not is_loopback(address) and not ipaddress.ip_address(address).is_link_local
+        ]
 
     @property
     def uses_proxy(self) -> bool:
@@ -118,6 +129,7 @@ def as_address(host: str) -> str | None:
 
 
 def tcp_urls(urls: Iterable[str]) -> list[str]:
+    """Select the valid http and https URLs that have a host and a port."""
     valid = []
     for url in urls:
         try:
@@ -130,11 +142,14 @@ def tcp_urls(urls: Iterable[str]) -> list[str]:
 
 
 def port_of(url: str) -> Port:
+    """Return the URL's host and port."""
     return hostname_of(url), urlsplit(url).port or 0
 
 
 def with_host(url: str, host: str) -> str:
-    return f"{urlsplit(url).scheme}://{f'[{host}]' if ':' in host else host}:{urlsplit(url).port}"
+    parts = urlsplit(url)
+    bracketed = f"[{host}]" if ":" in host else host  # an IPv6 address
+    return f"{parts.scheme}://{bracketed}:{parts.port}"
 
 
 def addresses_of(url: str, nodes: Sequence[Node]) -> set[str]:
@@ -156,7 +171,10 @@ def shares_network(host: MemberHost, server: EtcdServer | None) -> bool:
 
 
 def read_nodes(nodes: Sequence[Node], *, connect_s: int = 2, connects_to_all: bool = False) -> list[Node]:
-    """Ask all hosts at once. By default, no connection goes to a host that cannot be asked: it may be off."""
+    """Ask all hosts at once, and return the nodes with their `view`. A node whose host fails loses host and server.
+
+    Without `connects_to_all`, no connection goes to a host that cannot be asked: it may be off.
+    """
     peer_urls = [url for node in nodes for url in tcp_urls(node.peer_urls)]
     for node in nodes:
         if node.is_new and node.server is not None:
@@ -167,8 +185,8 @@ def read_nodes(nodes: Sequence[Node], *, connect_s: int = 2, connects_to_all: bo
     def read(node: Node) -> Node:
         if node.host is None:
             return node
-        own = [*node.urls(ADVERTISE_PEER), *node.urls(ADVERTISE_CLIENT)]
-        names = {host for host in map(hostname_of, [*peer_urls, *own]) if not as_address(host)} - {"localhost"}
+        advertised = [*node.urls(ADVERTISE_PEER), *node.urls(ADVERTISE_CLIENT)]
+        names = {host for host in map(hostname_of, [*peer_urls, *advertised]) if not as_address(host)} - {"localhost"}
         ports = set(targets)
         if node.is_running and not _has_client_listener(node):  # a proxy on its host may serve that URL
             peer_hosts = set(map(hostname_of, node.peer_urls))
@@ -191,8 +209,8 @@ def read_nodes(nodes: Sequence[Node], *, connect_s: int = 2, connects_to_all: bo
 
 def _has_client_listener(node: Node) -> bool:
     """Whether it certainly listens at a URL that it advertises."""
-    for own, url in product(node.urls(LISTEN_CLIENT), node.urls(ADVERTISE_CLIENT)):
-        if may_serve(own, url) and hostname_of(own) in ("0.0.0.0", "::", hostname_of(url)):
+    for listen_url, url in product(node.urls(LISTEN_CLIENT), node.urls(ADVERTISE_CLIENT)):
+        if may_serve(listen_url, url) and hostname_of(listen_url) in ("0.0.0.0", "::", hostname_of(url)):
             return True
     return False
 

@@ -183,6 +183,7 @@ def _without_own_probes(text: str) -> str:
 
 
 def _rejects_peer_address(lines: Sequence[str]) -> bool:
+    """Whether addresses are rejected more often in one minute than balsadm's own probes explain."""
     times = map(_parse_time, filter(_is_rejected_address, lines))
     per_minute = Counter(time and time.replace(second=0) for time in times)
     return max(per_minute.values(), default=0) > _PROBES_MAX
@@ -249,9 +250,8 @@ def _is_redundant(entry: LoggedMessage, entries: Sequence[LoggedMessage]) -> boo
         return False
     exits = [other for other in entries if other.is_exit and other.is_past == entry.is_past]
     if entry.message.id == "service-failed":  # it only refers to the log
-        return any(other is not entry for other in exits) or any(
-            other.message.id == "unit-timeout" for other in entries
-        )
+        has_other_exit = any(other is not entry for other in exits)
+        return has_other_exit or any(other.message.id == "unit-timeout" for other in entries)
     return any(other.message.id not in GENERIC for other in exits)
 
 
@@ -276,14 +276,14 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
 
 def has_failed_repeatedly(lines: Sequence[str]) -> bool:
     """Whether the two runs before the present one have ended with an error, and none of the three has served."""
-    failed_runs, is_counted = 0, False
+    failed_runs, is_run_counted = 0, False
     for line, messages in _search_backwards("\n".join(lines)):
         if _SERVING in line or failed_runs == _FAILED_RUNS_MIN:
             break
         if _STARTING.search(line):
-            is_counted = False
-        elif not is_counted and _is_exit(line, messages):
-            failed_runs, is_counted = failed_runs + 1, True
+            is_run_counted = False
+        elif not is_run_counted and _is_exit(line, messages):
+            failed_runs, is_run_counted = failed_runs + 1, True
     return failed_runs == _FAILED_RUNS_MIN
 
 

@@ -48,9 +48,9 @@ ADVISES_REPAIR: Final = frozenset(
         *("no-space", "no-voter-left", "others-still-run", "peer-url-exist", "restore-moved", "schema-undetected"),
     }
 )
+"""The messages whose advice names `recover`, `restore` or `member`."""
 _SYMPTOMS: Final = frozenset({"peer-lost"})
 """Messages whose advice is only to look for the cause."""
-"""The messages whose advice names `recover`, `restore` or `member`."""
 _SUBJECT_FIELD: Final = re.compile(r"(?i)(variable|flag|version|path|dir|file|name|\bid|urls?|address|index|revision)$")
 """The fields of a JSON line that say what its message is about. The others may hold requests or secrets."""
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
@@ -115,7 +115,8 @@ def describe_diagnoses(
             items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
         if first.explained_id:
             items.append(Indented(Note(f"means.{first.message_id}", {})))
-            if not (has_way_out and first.message_id in ADVISES_REPAIR | _SYMPTOMS):
+            is_advice_superseded = has_way_out and first.message_id in ADVISES_REPAIR | _SYMPTOMS
+            if not is_advice_superseded:
                 items.append(Indented(NextStep(Note(f"do.{first.message_id}", {}))))
         elif first.setting_places:
             continue
@@ -182,7 +183,10 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
 
 
 def _is_in_crash_loop(supervisor: Supervisor, diagnosis: MemberDiagnosis, lines: Sequence[str]) -> bool:
-    """After repeated failures, wait for the outcome of the present start: the cause may have been corrected."""
+    """Whether a member that seems to run has failed repeatedly, and its present start ends too.
+
+    After repeated failures, wait for the outcome of the present start: the cause may have been corrected.
+    """
     if with_log(diagnosis, lines).is_fatal or not has_failed_repeatedly(lines):
         return False
     pid, deadline = supervisor.pid(), time.monotonic() + _START_S

@@ -173,12 +173,17 @@ def quote(message: Message, text: str) -> str:
         for spelled in (phrase, _without_prefix(phrase)):
             parts = (gap.join(map(re.escape, _normalize(part).replace(" ", ""))) for part in spelled.split("*"))
             if match := re.search(".{1,200}?".join(parts), text, re.IGNORECASE):
-                found.append((spelled not in _OUTER_PHRASES, phrase == message.phrase, len(spelled), match[0]))
-    return " ".join(max(found)[-1].split()) if found else message.phrase
+                # Prefer a cause to its outer phrase, then the title, then the longest phrase.
+                rank = (spelled not in _OUTER_PHRASES, phrase == message.phrase, len(spelled))
+                found.append((rank, match[0]))
+    if not found:
+        return message.phrase
+    _rank, words = max(found)
+    return " ".join(words.split())
 
 
 def _without_prefix(phrase: str) -> str:
-    """Other programs often omit it."""
+    """Remove `etcdserver: ` and `mvcc: ` from the start of a phrase. Other programs often omit them."""
     return re.sub(r"^etcdserver: (mvcc: )?", "", phrase)
 
 

@@ -46,7 +46,8 @@ def read_rebuilt(name: str, db_path: str, wal_dir: str, db_reason: str) -> DataP
     with open_view(db_path) as view:
         db = read_db_state(view)
     log = read_log_end(disk, name, wal_dir)
-    committed_revision = max(1, db.revision - sum(index > log.commit for index in log.writes))  # a lower bound
+    uncommitted_count = sum(index > log.commit for index in log.writes)
+    committed_revision = max(1, db.revision - uncommitted_count)  # a lower bound
     committed = replace(db, revision=committed_revision, stored=replace(db.stored, index=log.commit), reason=db_reason)
     return replace(read_local_log(disk, name, wal_dir, committed), revision=db.revision)
 

@@ -59,6 +59,7 @@ def read_once(identity: Hashable, read: Callable[[], T]) -> T:
 
 
 def _identify(host: MemberHost, position: DataPosition | None, part: Hashable) -> Hashable:
+    """Build the identity of a member's files for `read_once`; None without a position. `part` tells readings apart."""
     return position and (host.name, host.ssh, host.data_dir, position.fingerprint, position.db_index, part)
 
 

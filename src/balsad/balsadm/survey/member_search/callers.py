@@ -99,6 +99,7 @@ def remote_addresses(table: str, local_port: int) -> Iterator[str]:
 
 
 def _listen_briefly(host: str, port: int) -> list[str]:
+    """Open the port for a moment, and list the other addresses that connect to it."""
     callers = []
     deadline = time.monotonic() + _LISTEN_S
     # The port may be in use, and the address may not be this machine's. The timeout ends the loop.

@@ -30,8 +30,7 @@ _RECORDS_ASKED: Final = 3
 def with_second_clusters(
     facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()
 ) -> Facts:
-    """Add the second clusters, the foreign servers at nameless members' addresses, and the result for each unexplained
-    endpoint.
+    """Add the second clusters, the foreign servers, and the result for each unexplained endpoint.
 
     `asks_former`: also ask at the addresses of former members, which is slow if their hosts are off.
     `related` are the endpoints of servers whose settings or files name this cluster's members.

@@ -58,7 +58,7 @@ class ServerRecords:
 
 
 def read_server(session: ClusterSession, member: KnownMember, found: Installation | None = None) -> ServerRecords:
-    """`found` is its installation, if that is known. It can run in a thread."""
+    """Read the records on a server's host. `found` is its installation, if that is known. It can run in a thread."""
     installation = found or inspect_member(session, member)
     if isinstance(installation.problem, HostUnreachable) or not installation.host.data_dir:
         return ServerRecords(member, installation, failure=installation.problem)
@@ -90,15 +90,15 @@ def with_waiting_members(
 ) -> Facts:
     """Add the unfinished rebuild, this machine's retired server, and an operation that runs on another machine."""
     session = sources.session
-    own = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
+    local = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
     listed = []
     if facts.may_be_rebuilt:
         listed = on_all(facts.members, lambda member: read_server(session, _known(member), visited.get(member.name)))
-    record = agreed_record((server.records.rebuild for server in (*listed, *own)), _cluster_id(facts))
+    record = agreed_record((server.records.rebuild for server in (*listed, *local)), _cluster_id(facts))
     facts = replace(facts, has_rebuild_record=record is not None)
     if record is not None:
-        facts = _with_unfinished(sources, facts, record, listed, own, depth)
-    facts = _with_local_server(sources, facts, own)
+        facts = _with_unfinished(sources, facts, record, listed, local, depth)
+    facts = _with_local_server(sources, facts, local)
     if facts.state is not None and facts.waiting_names:
         facts = replace(facts, state=LOWERED_STATES.get(facts.state, facts.state))
     return facts
@@ -124,15 +124,23 @@ def _with_unfinished(
     facts: Facts,
     record: RebuildRecord,
     listed: Sequence[ServerRecords],
-    own: Sequence[ServerRecords],
+    local: Sequence[ServerRecords],
     depth: Depth,
 ) -> Facts:
+    """Add the members that the rebuild in `record` still waits for, and the control planes that it has not
+    restarted.
+
+    `listed` has the records of the listed members, and `local` those of this machine's unlisted servers.
+    """
+
     def examine(member: KnownMember) -> ServerRecords | None:
-        read = next((server for server in own if is_same_server(member, server.member)), None)
+        read = next((server for server in local if is_same_server(member, server.member)), None)
         return read or (read_server(sources.session, member) if depth.uses_ssh else None)
 
-    seen = [old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members]
-    missing = record.after_joins(seen).missing_from(map(_known, facts.voters))
+    recorded_members = [
+        old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members
+    ]
+    missing = record.after_joins(recorded_members).missing_from(map(_known, facts.voters))
     waiting = []
     for member, server in zip(missing, on_all(missing, examine), strict=True):
         if server is not None and server.records.retirement is not None and server.records.retirement.is_removed:
@@ -144,17 +152,17 @@ def _with_unfinished(
         waiting.append(WaitingMember(name=member.name, peer_url=member.peer_urls[0], host=host, learner=learner))
 
     serving = {member.name for member in facts.voters if member.is_alive} if depth.is_thorough else set()
-    stale = [server.member.name for server in listed if server.member.name in serving and _needs_restart(server)]
-    if not waiting and not stale:
+    unrestarted = [server.member.name for server in listed if server.member.name in serving and _needs_restart(server)]
+    if not waiting and not unrestarted:
         return facts
     unfinished = UnfinishedRebuild(
         operation=record.operation,
         machine=record.machine,
         cluster_id=record.cluster_id,
         waiting=tuple(waiting),
-        control_planes=tuple(stale),
+        control_planes=tuple(unrestarted),
     )
-    repair = facts.repair or _running_operation(sources, [*own, *listed], depth)
+    repair = facts.repair or _running_operation(sources, [*local, *listed], depth)
     return replace(facts, unfinished_rebuild=unfinished, repair=repair)
 
 
@@ -171,18 +179,24 @@ def _has_joined_and_left(server: ServerRecords, record: RebuildRecord) -> bool:
 
 
 def _state_of_host(server: ServerRecords | None, record: RebuildRecord, *, is_listed: bool) -> WaitingHost:
+    """Classify the host of a waiting member. `server` is None if it was not visited."""
     if server is None or isinstance(server.failure, HostSkipped):
         return WaitingHost.NOT_VISITED
-    failure, own = server.failure, server.records.rebuild
+    failure, host_record = server.failure, server.records.rebuild
     if isinstance(failure, NotInstalled) or (isinstance(failure, HostUnreachable) and failure.may_be_lost):
         return WaitingHost.LOST
-    agrees = own is not None and own.cluster_id == record.cluster_id and server.member.name in own.waiting
+    agrees = (
+        host_record is not None
+        and host_record.cluster_id == record.cluster_id
+        and server.member.name in host_record.waiting
+    )
     # An unlisted server with data may have joined, and then have been removed by hand.
     has_expected_files = is_listed or server.records.retirement is not None
     return WaitingHost.READY if agrees and has_expected_files else WaitingHost.UNCONFIRMED
 
 
 def _needs_restart(server: ServerRecords) -> bool:
+    """Whether the server's host has a Kubernetes control plane that was not restarted after the rebuild."""
     settled = server.records.settled
     if settled is None or settled.rebuild is None or settled.is_control_plane_restarted:
         return False
@@ -196,7 +210,11 @@ def _has_control_plane(installation: Installation) -> bool:
 
 
 def _running_operation(sources: SurveyInputs, servers: Sequence[ServerRecords], depth: Depth) -> OpenRepair | None:
-    """Read the lock of one host: an operation takes those of all. A thorough survey waits to see it renewed."""
+    """Find an operation that is still at work, by a recently renewed lock on a host.
+
+    One held lock is enough, because an operation takes those of all hosts. A thorough survey waits to see it
+    renewed.
+    """
     hosts = [server.installation.host for server in servers if server.records.rebuild is not None]
     limit_s = _MISSED_RENEWALS * TIMING.renew_s
 
@@ -231,16 +249,20 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
         peer_urls = {url for member in known for url in member.peer_urls}
         servers = []
         with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
-            for found in find_installed():
-                if peer_urls.intersection([*found.server.peer_urls, *(url for _, url in found.initial_peers)]):
-                    servers.append(KnownMember(name=found.server.name, peer_urls=found.server.peer_urls))
+            for installed in find_installed():
+                if peer_urls.intersection([*installed.server.peer_urls, *(url for _, url in installed.initial_peers)]):
+                    servers.append(KnownMember(name=installed.server.name, peer_urls=installed.server.peer_urls))
     members = list(map(_known, facts.members))
-    return [own for own in servers if own.peer_urls and not any(is_same_server(own, member) for member in members)]
+    return [
+        server
+        for server in servers
+        if server.peer_urls and not any(is_same_server(server, member) for member in members)
+    ]
 
 
-def _with_local_server(sources: SurveyInputs, facts: Facts, own: Sequence[ServerRecords]) -> Facts:
+def _with_local_server(sources: SurveyInputs, facts: Facts, local: Sequence[ServerRecords]) -> Facts:
     """Name a retired server of this machine for which no rebuild waits. Without a quorum, the list may be outdated."""
-    for server in own:
+    for server in local:
         name, retirement = server.member.name, server.records.retirement
         if name in facts.waiting_names:  # its data, if it has any, is that of a removed learner
             return replace(facts, removed_here=None)

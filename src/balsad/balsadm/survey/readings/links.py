@@ -55,7 +55,10 @@ class BrokenLink:
 
     @property
     def is_about_trust(self) -> bool:
-        """etcd reads a CA file only at its start, so members that serve may still trust each other."""
+        """Whether a CA file and a certificate's issuer do not match.
+
+        etcd reads a CA file only at its start, so members that serve may still trust each other.
+        """
         return self.cause in (Cause.CERTIFICATE_ISSUER, Cause.CA_FILE)
 
     @property

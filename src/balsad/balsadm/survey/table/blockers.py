@@ -74,11 +74,13 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
         if only is None or obstacle.id == only:
             by_kind.setdefault(obstacle.id, []).append((member, obstacle))
     for group in by_kind.values():
-        members, link = [member for member, _ in group], group[0][1].link
+        members = [member for member, _ in group]
+        _, first_obstacle = group[0]
+        link = first_obstacle.link
         command = on_each_host((member, obstacle.command) for member, obstacle in group)
         situation = Situation(SituationId.BLOCKED, names_of(members), command, otherwise=RECOVER)
         yield situation if link is None else _for_link(case, situation, link, members)
-    if only is None and (not case.facts.members or case.facts.has_no_data):  # their list may lack that server
+    if only is None and (not case.facts.members or case.facts.has_no_data):  # the server may not be listed
         for obstacle in case.facts.broken_links:
             assert obstacle.link is not None
             situation = Situation(SituationId.BLOCKED, (obstacle.link.member,), obstacle.command, otherwise=RECOVER)
@@ -86,7 +88,7 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
 
 
 def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Sequence[MemberFacts]) -> Situation:
-    """Say what the command of a broken link is for."""
+    """Adapt the advice for a broken URL to its cause and to the state of the cluster. `variant` selects the text."""
     if link.is_renewable:
         renewal = RenewCertificates(case.facts.has_expired_ca)
         if case.facts.has_no_data:  # a renewal waits for the members, which may need more than that

@@ -45,6 +45,7 @@ def unformed(case: Case) -> Iterator[Situation]:
 
 
 def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
+    """Find the first of the causes existing, error, differ and outdated; None if the settings show none."""
     stopped = [member for member in members if not member.host.is_running]
     without_log = [member for member in members if member.host.log_index is None]
     joining = [member for member in without_log if _settings(member).values["initial-cluster-state"] == "existing"]
@@ -66,6 +67,7 @@ def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
 
 
 def _missing_contact(members: Sequence[MemberFacts]) -> Situation:
+    """Choose among the causes unstarted, rejected and apart."""
     if stopped := [member for member in members if not member.host.is_running]:
         return _situation("unstarted", stopped, _start(stopped))
     if any(member.host.logs_rejection or member.host.has_bad_certificate for member in members):
@@ -79,6 +81,7 @@ def _settings(member: MemberFacts) -> Bootstrap:
 
 
 def _places(members: Sequence[MemberFacts], name: str) -> str:
+    """Say where these members store a setting."""
     return "; ".join(dict.fromkeys(filter(None, (_settings(member).places[name] for member in members))))
 
 

@@ -219,9 +219,8 @@ def _unexamined_second_clusters(case: Case, rebuild: Rebuild) -> Iterator[Situat
     """Ask for access to a second cluster whose settings were not read. The rebuild would leave it serving."""
     included = {entry.partition("=")[0] for entry in rebuild.members}  # each is NAME=URL
     for second_cluster in case.facts.second_clusters:
-        is_at_other_address = (
-            second_cluster.is_apart and not second_cluster.is_clone
-        )  # a clone has a member's peer URL and IDs
+        # A clone has a member's peer URL and IDs.
+        is_at_other_address = second_cluster.is_apart and not second_cluster.is_clone
         if is_at_other_address and second_cluster.name not in included | case.answers.gone:
             yield Situation(
                 SituationId.NO_ACCESS, (second_cluster.name,), ssh_command(hostname_of(second_cluster.endpoint), "true")

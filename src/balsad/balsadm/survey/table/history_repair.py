@@ -60,8 +60,10 @@ def _can_rejoin_one_by_one(facts: Facts) -> bool:
 
 
 def _quorum_depends_on_second_cluster(facts: Facts) -> bool:
-    """Whether replacing a second cluster would cost the quorum: for example, n1 is down, and n3 votes but has extra
-    writes."""
+    """Whether replacing a member with a history of its own would cost the quorum.
+
+    For example, n1 is down, and n3 votes but has extra writes.
+    """
     serving = [member for member in facts.voters if member.health.is_serving]
     has_failed_voter = len(serving) < len(facts.voters)
     needs_every_vote = len(serving) <= quorum_of(len(facts.voters))

@@ -54,7 +54,8 @@ def _is_chosen_after_all(case: Case, copy: DataCopy) -> bool:
     A rebuild does not mark its source, so repeating the command does not restore the file a second time.
     """
     if copy.is_named(case.answers.source):
-        return copy.kind is not CopyKind.MEMBER and (copy.is_possible_loss or (copy.is_marked and not copy.is_server))
+        is_merged_or_declined_file = copy.is_marked and not copy.is_server
+        return copy.kind is not CopyKind.MEMBER and (copy.is_possible_loss or is_merged_or_declined_file)
     return copy.is_possible_loss and not copy.is_server and case.answers.source in names_of(case.facts.members)
 
 
@@ -94,7 +95,7 @@ def _with_url_to_join(copy: DataCopy, facts: Facts, second_cluster: SecondCluste
 
 
 def _relation_for_ranking(copy: DataCopy, second_cluster: SecondCluster) -> Relation:
-    """Let the keys decide between twins: the clusters of one member that a package has started on each host.
+    """Let the keys decide between clones: the clusters of one member that a package has started on each host.
 
     The later one only looks like a cluster that has lost the earlier one's data, which would rank it lower.
     """

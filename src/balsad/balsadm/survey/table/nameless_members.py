@@ -13,7 +13,7 @@
     it is stopped, and has no data                         offer `recover member`
     its files show that it has never served                offer to remove the entry
 
-An offer runs only once the operator has confirmed it. A stranger is a server of another cluster at that address.
+An offer runs only once the operator has confirmed it. A foreign server is one of another cluster at that address.
 """
 
 from __future__ import annotations

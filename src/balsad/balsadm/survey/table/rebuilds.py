@@ -33,9 +33,7 @@ from balsad.balsadm.survey.table.case import (
 def rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuild:
     """Choose the kind of rebuild that can read `source`. `from_server` is the kind for the data of an intact server."""
     facts = case.facts
-    if any(
-        second_cluster.name == source for second_cluster in facts.second_clusters
-    ):  # a running server with another history
+    if any(second_cluster.name == source for second_cluster in facts.second_clusters):
         return from_server(source)
 
     copy = _find_copy(facts, source)

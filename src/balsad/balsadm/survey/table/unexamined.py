@@ -74,9 +74,8 @@ def _is_difference_undecided(facts: Facts) -> bool:
     """Whether members are known to differ, and no majority is known to agree."""
     if facts.divergent:
         return not all(divergence.is_outvoted for divergence in facts.divergent.values())
-    return any(
-        second_cluster.is_member for second_cluster in facts.second_clusters
-    )  # it follows our leader, but has a higher revision
+    # Such a server follows our leader, but has a higher revision.
+    return any(second_cluster.is_member for second_cluster in facts.second_clusters)
 
 
 def _is_minority_compared(case: Case) -> bool:

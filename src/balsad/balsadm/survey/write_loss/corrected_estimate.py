@@ -1,6 +1,8 @@
-"""`ComparedKept`: the estimate of lost writes, corrected by the comparison of the keys. For example:
+"""`ComparedKept`: the estimate of lost writes, corrected by the comparison of the keys.
 
-  a member has the kept data's log, and yet 30 more keys   it has another history, so all its writes are lost
+The *kept* data is that which survives a repair. The data gate first estimates from logs what it lacks. For example:
+
+    a member has the kept data's log, and yet 30 more keys   it has another history, so all its writes are lost
     a member's last requests have changed no key             the revisions that were estimated for them are not lost
 
 The keys are compared only once, for the plan. They say nothing about writes that the member accepts afterwards.

@@ -53,7 +53,10 @@ class KeptCluster(Kept):
     """Transfers the log of one of them, or returns None. Only a plan calls it."""
 
     def may_have_left_behind(self, position: DataPosition) -> bool:
-        """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
+        """Whether the cluster may have dropped this member by force, and lack its last writes.
+
+        --force-new-cluster removes the other members without their knowledge, and without their last writes.
+        """
         if not self.is_former_member or position.has_own_removal:
             return False
         # That flag keeps one voter. A learner has only what its single voter has sent.
