@@ -42,13 +42,18 @@ class ContainerRoutes:
         return frozenset(host for host, _ in self._containers)
 
     def route(self, host: str, port: int) -> tuple[str, int]:
-        """Unchanged if the member has no network of its own, or if only a published port leads to it."""
+        """Return the container's address and port for a connection to this host and port.
+
+        They are unchanged if the member has no network of its own, or if only a published port leads to it.
+        """
         container = self._containers.get((host, port))
         if container is None or (process := self._process_in(container)) is None:
             return host, port
         # A published port may have another number than the one inside.
         ports = [number for _, number in listen_addresses(process)]
-        for address in own_addresses(process.pid) if port in ports else ():
+        if port not in ports:
+            return host, port
+        for address in own_addresses(process.pid):
             try:
                 socket.create_connection((address, port), _CONNECT_S).close()
             except ConnectionRefusedError:
@@ -59,6 +64,7 @@ class ContainerRoutes:
         return host, port
 
     def _process_in(self, container: str) -> EtcdServer | None:
+        """Return the etcd process in a container. If it has ended, search again, at most once in `_RESCAN_S`."""
         with self._mutex:
             process = self._processes.get(container)
             if process is not None and os.path.exists(f"/proc/{process.pid}"):
@@ -79,6 +85,7 @@ def is_isolated(member: InstalledMember) -> bool:
 
 
 def listens_only_inside(member: InstalledMember) -> bool:
+    """Whether a running member accepts clients only at the loopback address of its own network."""
     urls = member.server.flags.get("listen-client-urls", "http://localhost:2379").split(",")
     is_inside = all(is_loopback(host) and host not in ("0.0.0.0", "::") for host in map(hostname_of, urls))
     return is_inside and bool(member.server.pid) and is_isolated(member)
@@ -90,12 +97,13 @@ def endpoints_from_here(member: InstalledMember) -> list[str]:
     addresses = own_addresses(server.pid)
     if not addresses:
         return list(server.endpoints)
-    return [
-        f"http://{server.container or addresses[0]}:{urlsplit(url).port}"
-        if url.startswith("http://") and is_loopback(hostname_of(url))
-        else url
-        for url in server.endpoints
-    ]
+    endpoints = []
+    for url in server.endpoints:
+        if url.startswith("http://") and is_loopback(hostname_of(url)):
+            endpoints.append(f"http://{server.container or addresses[0]}:{urlsplit(url).port}")
+        else:
+            endpoints.append(url)
+    return endpoints
 
 
 def _places(server: EtcdServer) -> Iterator[tuple[str, int]]:
@@ -105,5 +113,6 @@ def _places(server: EtcdServer) -> Iterator[tuple[str, int]]:
         with suppress(ValueError):
             if port := urlsplit(url).port:
                 hosts = [hostname_of(url), *aliases]
-                hosts += ["127.0.0.1", "localhost", "0.0.0.0"] if is_loopback(hosts[0]) else []
+                if is_loopback(hostname_of(url)):
+                    hosts += ["127.0.0.1", "localhost", "0.0.0.0"]
                 yield from ((host, port) for host in hosts if host)

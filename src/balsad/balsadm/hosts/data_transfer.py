@@ -1,4 +1,7 @@
-"""Work on the host of a member: stop its etcd, fetch its data, put new data there, start it."""
+"""`HostWork`: the steps with which an operation stops a member, fetches its data, and checks the space for new data.
+
+`staging.py` sends the new data to the host, and `placement.py` puts it in place of the old.
+"""
 
 from __future__ import annotations
 
@@ -51,14 +54,17 @@ class HostWork:
         return os.path.join(self.host.repair_dir, f"member.{self.stamp}")
 
     def stop(self) -> None:
-        """Returns once its member does not run any more, which then holds no lock on its data."""
+        """Stop the member. Returns once it no longer runs, and so holds no lock on its data."""
         supervisor_of(self.host).stop()
 
     def is_replaced(self) -> bool:
+        """Whether this operation has already put the new data in place."""
         return supervisor_of(self.host).is_placed(self.stamp)
 
     def stop_again(self) -> None:
-        """A reboot since the first stop has started the member on its old data, or has its supervisor trying to."""
+        """Stop the member unless its data is already replaced. A reboot since the first stop may have started it
+        again.
+        """
         # An operator's own `stop` command may fail for a member that does not run.
         with suppress(FilesInUse):
             if self.is_replaced() or (self.host.stop and not supervisor_of(self.host).pid()):
@@ -70,7 +76,7 @@ class HostWork:
         return supervisor_of(self.host).is_data_reachable_while_running
 
     def is_ready_for_staging(self) -> bool:
-        """For the step that places the data: False once the old data has been moved aside."""
+        """Whether the old data is still in place. First stops a pod that has been started again."""
         if not self.can_stage():  # an eviction has started the pod again
             self.stop_again()
         return not supervisor_of(self.host).is_moved_aside(self.stamp)
@@ -81,7 +87,9 @@ class HostWork:
         return () if process is None else process.endpoints
 
     def write_files(self, archive: str, directory: str) -> None:
-        """Write them to a local directory, for the operator to copy to the host."""
+        """Write the archive of the new data and its script to a local directory, for the operator to copy to the
+        host.
+        """
         make_private_directory(directory)
         target = os.path.join(directory, archive_name(self.name))
         with open(archive, "rb") as source, create_private(target) as copy:
@@ -97,9 +105,10 @@ class HostWork:
         if self.host.pod:
             self._unpack(_SCRIPT.call("pack_files", source, below), directory, advance, is_gzipped=below == "wal")
         else:
+            # The last WAL segment is fetched separately, without its reserved space, and omitted from the archive.
             to_log = "" if below == "wal" else "/wal"
-            with fetching_last_segment(machine, source + to_log, directory + to_log) as name:
-                omitted = f".{to_log}/{name}" if name else ""
+            with fetching_last_segment(machine, source + to_log, directory + to_log) as last_segment:
+                omitted = f".{to_log}/{last_segment}" if last_segment else ""
                 self._unpack(_SCRIPT.call("pack_sparse", source, omitted), directory, advance)
         if wal and below == ".":
             shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
@@ -107,6 +116,7 @@ class HostWork:
                 self.fetch("wal", os.path.join(directory, "wal"), advance)
 
     def _unpack(self, script: str, directory: str, advance: Advance, *, is_gzipped: bool = False) -> None:
+        """Run a script that prints an archive, and unpack that here. A broken archive is fetched once more."""
         machine = machine_of(self.host)
         try:
             machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)

@@ -68,7 +68,10 @@ def readable_db(host: MemberHost, scratch: str) -> Iterator[str]:
 
 
 def write_patch(patched: PatchedDb, path: str) -> str:
-    """Write the changes to a file. Returns the ID of the new db file: its size, and the checksum of the patch."""
+    """Write the changes to a file. Returns the ID of the new db file: its size, and the checksum of the patch.
+
+    Both are joined as `SIZE-CHECKSUM`, like the IDs of `staging.identify`.
+    """
     disk = patched.disk
     with open_view(disk.path, disk) as view:
         size_bytes = view.high_water * view.page_size
@@ -91,6 +94,8 @@ def write_patch(patched: PatchedDb, path: str) -> str:
 
 def stage_patched(host: MemberHost, stamp: str, path: str, db_id: str) -> bool:
     """Make the new db file on the host. Returns False, and stages nothing, if the member's own file has changed."""
-    if staging.identify(path).partition("-")[2] != db_id.partition("-")[2]:
+    _, _, checksum = staging.identify(path).partition("-")
+    _, _, expected_checksum = db_id.partition("-")
+    if checksum != expected_checksum:
         raise staging.LocalCopyDamaged("local-copy-damaged", path=path)
     return bool(machine_of(host).run(staging.command(host, stamp, "patch_db", db_id), send=path, timeout_s=DISK_WORK_S))

@@ -1,4 +1,10 @@
-"""The kinds of host. Asks each supervisor which servers it has on a host, and whether it controls a member."""
+"""Finds the etcd servers on a host, and the supervisor that controls a member.
+
+A *supervisor* is what starts and stops a member: systemd, the kubelet, a container runtime or the operator's
+commands. `survey_host` puts the questions of all supervisors to a host in one call, and `inspection.py` selects a
+member's server from the result. `supervisor_of` returns the object through which an operation controls the
+member.
+"""
 
 from __future__ import annotations
 
@@ -112,24 +118,27 @@ def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, 
     """A member's host from its peer URL and the cluster file, without contacting the host."""
     peer_host = urlsplit(peer_urls[0]).hostname if peer_urls else None
     address = peer_host or "localhost"
-    named = {key.replace("-", "_"): value for key, value in settings.items()}
+
+    # The cluster file's settings become the fields of `MemberHost`, except for those that are removed here.
+    fields = {key.replace("-", "_"): value for key, value in settings.items()}
     for key in ("data_dir", "wal_dir"):
-        named[key] = named.get(key, "").rstrip("/")
-    endpoints = named.pop("endpoints", "").split(",")
-    named.pop("distribution", None)
-    named.pop("metrics_url", None)
+        fields[key] = fields.get(key, "").rstrip("/")
+    endpoints = fields.pop("endpoints", "").split(",")
+    fields.pop("distribution", None)
+    fields.pop("metrics_url", None)
+
     if statefulset := routes.selected():
-        named.pop("ssh", None)
+        fields.pop("ssh", None)
         ssh = f"{POD_PREFIX}{statefulset.namespace}/{statefulset.pod_named_by(address) or name}"
-    elif "ssh" in named:
-        ssh = named.pop("ssh")
+    elif "ssh" in fields:
+        ssh = fields.pop("ssh")
     elif is_loopback(address):
         # Such a peer URL says nothing about the machine, except that all members share it.
         machines = [ssh_to(hostname_of(endpoint)) for endpoint in endpoints if not endpoint.startswith("unix")]
         ssh = next(filter(None, machines), "")
     else:
         ssh = ssh_to(address)
-    return MemberHost(name=name, peer_urls=tuple(peer_urls), ssh=ssh, **named)  # type: ignore[arg-type]
+    return MemberHost(name=name, peer_urls=tuple(peer_urls), ssh=ssh, **fields)  # type: ignore[arg-type]
 
 
 def _describe_process(
@@ -145,19 +154,21 @@ def _describe_process(
 
 
 def _with_readers(servers: Sequence[EtcdServer]) -> Iterator[EtcdServer]:
-    """Servers of any supervisor that have different data directories may share a settings file."""
+    """Tell each server's settings which of its files another server reads too, so that no edit changes both.
+
+    Servers with different data directories may share a settings file, whatever their supervisors are.
+    """
     for server in servers:
-        shared = {
-            path: other.source
-            for other in servers
-            if other.settings is not None and server.data_dir and other.data_dir not in ("", server.data_dir)
-            for path in other.settings.files
-        }
+        shared: dict[str, str] = {}  # by path: the unit, manifest or container that reads it
+        for other in servers:
+            has_other_data = bool(server.data_dir) and other.data_dir not in ("", server.data_dir)
+            if other.settings is not None and has_other_data:
+                shared |= dict.fromkeys(other.settings.files, other.source)
         if server.settings is not None and shared:
             readers = partial(_readers, shared, server.settings.other_readers)
             server = replace(server, settings=replace(server.settings, other_readers=readers))
         yield server
 
 
-def _readers(shared: Mapping[str, str], own_kind: Callable[[str], Sequence[str]], path: str) -> Sequence[str]:
-    return [shared[path]] if path in shared else own_kind(path)
+def _readers(shared: Mapping[str, str], ask_supervisor: Callable[[str], Sequence[str]], path: str) -> Sequence[str]:
+    return [shared[path]] if path in shared else ask_supervisor(path)

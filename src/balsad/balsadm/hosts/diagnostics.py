@@ -16,6 +16,8 @@ _SCRIPT: Final = load_script(__name__, "diagnostics.sh")
 
 @dataclass(frozen=True, slots=True)
 class ProcessReport:
+    """The result of `read_recent_log` (`log` and `now`) or of `find_hung_sync` (`hangs_in_sync`)."""
+
     is_running: bool
     log: str = ""
     now: str = ""
@@ -31,17 +33,20 @@ def read_recent_log(machine: Machine, server: EtcdServer, pattern: str) -> Proce
 
 
 def find_hung_sync(machine: Machine, server: EtcdServer, hung_s: int) -> ProcessReport:
+    """Test whether the process has been waiting for a sync of its disk for `hung_s` seconds."""
     probe = Probe(machine).ask(_SCRIPT.call("probe_hung_sync", hung_s, pid=server.pid))
     return ProcessReport(bool(probe.text("running")), hangs_in_sync=bool(probe.text("hung")))
 
 
 def _log_file(server: EtcdServer) -> str:
+    """Return the path below /proc of the file or standard output to which the server logs; empty for neither."""
     output = ""
     for name in server.flags.get("log-outputs", "").split(","):
         if name == "stdout":
             output = f"/proc/{server.pid}/fd/1"
         elif name not in ("", "default", "stderr", "systemd/journal"):
-            return f"/proc/{server.pid}/{'root' if name.startswith('/') else 'cwd'}/{name}"
+            base = "root" if name.startswith("/") else "cwd"
+            return f"/proc/{server.pid}/{base}/{name}"
     return output
 
 

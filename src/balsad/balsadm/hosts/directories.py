@@ -1,4 +1,7 @@
-"""Directories and disks of a host. All functions raise Problem."""
+"""Queries and changes of a host's directories and disks, for the survey and for operations.
+
+Each function runs one shell function from `scripts/` on the host, and raises Problem if that fails.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +23,12 @@ def nonempty_directories(machine: Machine, paths: Sequence[str]) -> list[str]:
 
 
 def usual_data_dirs(machine: Machine) -> list[str]:
-    """Those that have a WAL, in the places where packages and guides put them."""
+    """List the data directories that have a WAL, in the places where packages and guides put them."""
     return machine.run(_SCRIPT.call("usual_data_dirs")).splitlines()
 
 
 def free_bytes(machine: Machine, path: str) -> int | None:
-    """On the disk where a path is or would be; None if the host has no `df`."""
+    """Return the free space of the disk where a path is or would be; None if the host has no `df`."""
     free_kib = machine.run(_SCRIPT.call("free_kib", path))
     return 1024 * int(free_kib) if free_kib.isdecimal() else None
 
@@ -44,7 +47,9 @@ def mount_options(machine: Machine, path: str) -> list[str]:
 
 
 def locate(machine: Machine, path: str) -> str:
-    """A text that is the same only for the same directory of the same machine; empty if that is unknown."""
+    """Identify a directory by a text that is equal only for the same directory of the same machine; empty if
+    unknown.
+    """
     return machine.run(_SCRIPT.call("locate_directory", path))
 
 
@@ -59,6 +64,7 @@ def sync_renames(machine: Machine, path: str) -> None:
 
 
 def persist(machine: Machine, path: str) -> None:
+    """Flush a path to the host's disk."""
     machine.run(_SCRIPT.call("persist", path), timeout_s=DISK_WORK_S)
 
 

@@ -44,7 +44,10 @@ class PermissionMissing(Problem):
 
 
 def member_id_in_wal(machine: Machine, server: EtcdServer) -> str:
-    """In hexadecimal; empty if the server has no readable WAL. The ID is derived from the cluster's token too."""
+    """Read the hexadecimal member ID from the start of a server's WAL; empty if it has no readable one.
+
+    The ID is derived from the cluster's token too, so it tells apart members with the same URL.
+    """
     directory = server.wal_dir or f"{server.data_dir}/member/wal"
     with suppress(WireError, IndexError, ValueError):
         head, position = bytes.fromhex(machine.run(_SCRIPT.call("wal_head", directory))), 0
@@ -53,15 +56,18 @@ def member_id_in_wal(machine: Machine, server: EtcdServer) -> str:
             position += record.FRAME_HEAD_BYTES
             kind, _, data = record.decode_record(head, position, position + size)
             if kind == record.METADATA:
-                return f"{decode_metadata(data)[0]:x}"
+                member_id, _cluster_id = decode_metadata(data)
+                return f"{member_id:x}"
             position += size + padding
     return ""
 
 
 def confirm_directories(installation: Installation) -> MemberHost:
-    """The host with the directories of the member's servers."""
+    """Return the member's host with its data and WAL directories, by the rules above. `inspection.py` calls it."""
     host, running = installation.host, installation.running
     servers = [server for server in (running, installation.next_start) if server and _has_host_paths(server)]
+
+    # Fill in what the cluster file does not say.
     if not host.data_dir:
         if not servers:
             source = installation.server.source if installation.server else "-"
@@ -69,6 +75,8 @@ def confirm_directories(installation: Installation) -> MemberHost:
         host = replace(host, data_dir=servers[0].data_dir, source=servers[0].source)
     if servers and not host.wal_dir:
         host = replace(host, wal_dir=servers[0].wal_dir)
+
+    # All sources must agree. The paths of a process in an unknown container are compared on the host instead.
     for server in servers:
         if server is not running or not _is_unmapped(server):
             _require_same(host, host.data_dir, server.data_dir, server.source)
@@ -79,6 +87,7 @@ def confirm_directories(installation: Installation) -> MemberHost:
 
 
 def _has_host_paths(server: EtcdServer) -> bool:
+    """Whether its data directory is absolute, and its directories have no unexpanded variable or specifier."""
     is_resolved = bool(server.pid) or not re.search("[$%]", server.data_dir + server.wal_dir)
     return server.data_dir.startswith("/") and is_resolved
 
@@ -99,6 +108,11 @@ def _differs(host: MemberHost, path: str, other: str, source: str) -> Problem:
 
 
 def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
+    """Check that the directory is accessible, and is the one that the process uses. Sets `is_lost` if it is gone.
+
+    The script prints `denied`, `elsewhere` (the process sees another directory), the path of another db file that
+    the process has open, `lost`, or nothing if all agrees.
+    """
     paths = {"data": host.data_dir, "inside": "", "open_db": ""}
     if running is not None and running.data_dir and _is_unmapped(running):
         paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
@@ -110,7 +124,7 @@ def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
         raise PermissionMissing(host, host.data_dir)
     if running is None or state in ("", "lost"):
         return replace(host, is_lost=state == "lost")
-    used = running.data_dir if state == "elsewhere" else state.removesuffix("/member/snap/db")
-    if used == host.data_dir:  # the same path in a container is another directory
+    used_dir = running.data_dir if state == "elsewhere" else state.removesuffix("/member/snap/db")
+    if used_dir == host.data_dir:  # the same path in a container is another directory
         raise Problem("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=running.source)
-    raise _differs(host, host.data_dir, used, running.source)
+    raise _differs(host, host.data_dir, used_dir, running.source)

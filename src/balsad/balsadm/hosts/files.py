@@ -24,15 +24,17 @@ START_MARK: Final = "# balsadm"
 """Ends the lines that each start of a static pod rewrites. They are not part of the text that is read and changed."""
 _MARKED_LINE: Final = re.compile(rf"(?m)^ +(?:annotations:|balsad/started: \S+) {START_MARK}\n")
 _LIFTED_PROBE: Final = re.compile(rf"(?m)^( +failureThreshold: )\d+ {START_MARK}, was (\d+)$")
+"""A probe's threshold that was raised for a slow start, with its original value."""
 
 
 def read_file(machine: Machine, path: str) -> str | None:
     """The text of a file; None if it does not exist. Never use this to copy a private key to a disk."""
     marked = machine.run(_SCRIPT.call("read_file", path))
-    return without_start_mark(marked[1:-1]) if marked else None
+    return without_start_mark(marked[1:-1]) if marked else None  # the script encloses the text in < and >
 
 
 def without_start_mark(text: str) -> str:
+    """Return a manifest as it was before balsadm marked it for a start. Any other text is unchanged."""
     return _LIFTED_PROBE.sub(r"\1\2", _MARKED_LINE.sub("", text))
 
 
@@ -77,17 +79,19 @@ def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
 
 
 def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
-    """False also if a path cannot be examined."""
+    """Whether none of these paths exists. False also if one cannot be examined."""
     return machine.run(_SCRIPT.call("count_missing", *paths)) == str(len(paths))
 
 
 def file_size(machine: Machine, path: str) -> int:
-    """0 for a file that does not exist, or cannot be looked up. `read_error` distinguishes them."""
+    """Return the size in bytes; 0 for a file that is missing or cannot be looked up. `read_error` distinguishes
+    them.
+    """
     return int(machine.run(_SCRIPT.call("file_size", path)))
 
 
 def read_blocks(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> bytes:
-    """Fewer at the end of the file, and after an error. `read_error` distinguishes them."""
+    """Read `count` blocks from block `first` on. Returns fewer at the end of the file, and after an error."""
     return bytes.fromhex(machine.run(_SCRIPT.call("read_blocks", path, block_bytes, first, count)))
 
 
@@ -141,6 +145,8 @@ def write_file(
     """Create or replace a file. `mode` applies to a new file.
 
     `retain` is a sed script. What it prints of the old file is appended on the host, without being transferred.
+
+    `kept` is the path for the previous version, if that is not the usual `kept_path`.
     """
     data = text.encode()
     script = _SCRIPT.call("write_file", path, kept or kept_path(path, stamp), f"{mode:o}", len(data), retain)
@@ -155,7 +161,9 @@ def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = 
         return
     source = read_file(machine, change.template) if change.template and current is None else current
     new = change.patched(source or "")
-    if text_digest(current) != change.old_sha256 or text_digest(new) != change.new_sha256 or "\ufffd" in new:
+    is_as_planned = text_digest(current) == change.old_sha256 and text_digest(new) == change.new_sha256
+    has_invalid_utf8 = "\ufffd" in new  # writing it back would change those bytes
+    if not is_as_planned or has_invalid_utf8:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=change.path)
     if change.template:
         staged = f"{path}.new-{stamp}"

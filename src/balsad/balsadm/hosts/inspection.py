@@ -45,10 +45,12 @@ class NoSupervisor(Problem):
 def inspect_installation(
     member: KnownMember, settings: Mapping[str, str], *, has_new_address: bool = False
 ) -> Installation:
-    """Changes nothing and raises nothing: the result has a `problem` if something cannot be confirmed.
+    """Find out how a member is installed on its host: its process, stored settings, directories and supervisor.
 
-    `settings` are the cluster file's for the member's host. `has_new_address`: the operator has given the member its
-    peer URL, so stored settings with its name and another address are its own.
+    It changes nothing and raises nothing: the result has a `problem` if something cannot be confirmed.
+
+    `settings` are the cluster file's for the member's host. `has_new_address`: the operator has given the member
+    its peer URL, so stored settings with its name and another address are its own.
     """
     host = configured_host(member.name, member.peer_urls, settings)
     if distribution := settings.get("distribution"):
@@ -113,7 +115,11 @@ def host_for_script(member: KnownMember, settings: Mapping[str, str], task: Task
 
 
 def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> list[MemberHost]:
-    """The member's data, for reading. A URL may name the host in another way than its settings do. Raises Problem."""
+    """List the hosts with each data directory that may be the member's, for reading only. Raises Problem.
+
+    If none is confirmed, any server with its name or port counts: a URL may name the host in another way than the
+    settings do.
+    """
     installation = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings)
     host = installation.host
     if isinstance(installation.problem, HostUnreachable):
@@ -138,7 +144,14 @@ def start_of(member: Installation, settings: Mapping[str, str], *, runs: bool = 
 
 
 class _Inspection:
-    """Each step adds to `result`, so that a refusal keeps what is known up to then."""
+    """One inspection. `run` surveys the host, selects the member's servers, confirms the data and sets the
+    supervisor.
+
+    A host's survey has a server twice if it runs: as a *process* (with a `pid`), and as the *stored* settings of
+    its unit, manifest or container. `configured` is the host as the cluster file describes it, and `has_commands`
+    says that this file has both a stop and a start command. Each step adds to `result`, so that a refusal keeps
+    what is known up to then. The `_refuse_*` methods raise Problem if their case applies.
+    """
 
     def __init__(self, host: MemberHost, settings: Mapping[str, str], member_id: str, has_new_address: bool) -> None:
         self.configured = host
@@ -163,10 +176,11 @@ class _Inspection:
         except PermissionMissing as problem:
             return Installation(host=self.configured, problem=problem)
         except Problem as problem:
-            if self.survey.denied and not self.survey.is_root and self.result.stored is None and not self.has_commands:
-                return Installation(
-                    host=self.configured, problem=PermissionMissing(self.configured, self.survey.denied[0])
-                )
+            lacks_permission = bool(self.survey.denied) and not self.survey.is_root
+            if lacks_permission and self.result.stored is None and not self.has_commands:
+                # The settings that were not found may be in a file that this user cannot read.
+                denial = PermissionMissing(self.configured, self.survey.denied[0])
+                return Installation(host=self.configured, problem=denial)
             return replace(self.result, problem=problem)
         return self.result
 
@@ -174,6 +188,7 @@ class _Inspection:
         return Problem(problem_id, code=REFUSED, member=self.configured.name, host=self.configured.place, **facts)
 
     def _select_servers(self) -> None:
+        """Survey the host, and set the member's process, its next start and its installer."""
         host = self.configured
         self.survey = survey_host(host, with_containers=False)
         if self._needs_containers():
@@ -195,9 +210,10 @@ class _Inspection:
             self._refuse_unmatched()
 
     def _needs_containers(self) -> bool:
-        """They are listed only if necessary: it takes time, and podman changes files of its own."""
+        """Whether the container runtimes must be asked too. That takes time, and podman changes files of its own."""
         host = self.configured
-        if self.has_commands and host.data_dir and not host.start.endswith(f" start {host.service}"):
+        may_start_container = host.start.endswith(f" start {host.service}")
+        if self.has_commands and host.data_dir and not may_start_container:
             return False
         matches = [server for server in self.survey.servers if server.has_address(host.peer_urls)]
         if processes := [server for server in matches if server.pid]:
@@ -205,6 +221,7 @@ class _Inspection:
         return not any(server.data_dir for server in matches)
 
     def _matches(self) -> list[EtcdServer]:
+        """List the servers that may be the member: by its data directory, else its address, WAL, endpoint or name."""
         host, servers = self.configured, self.survey.servers
         by_address = [server for server in servers if server.has_address(host.peer_urls)]
         if by_data_dir := [server for server in servers if host.data_dir and server.data_dir == host.data_dir]:
@@ -223,6 +240,7 @@ class _Inspection:
         return [*(process for process in processes if any(item.is_origin_of(process) for item in matches)), *matches]
 
     def _by_wal(self) -> list[EtcdServer]:
+        """List the servers whose WAL has the member's ID."""
         machine = machine_of(self.configured)
         servers = [server for server in self.survey.servers if server.data_dir and self.member_id]
         return [server for server in servers if member_id_in_wal(machine, server) == self.member_id]
@@ -235,6 +253,7 @@ class _Inspection:
         return [server for server in self.survey.servers if server.name == name and server.has_address(endpoints)]
 
     def _by_name(self) -> list[EtcdServer]:
+        """Match stored settings by the member's name, but only if the operator has given it a new address."""
         if not self.has_new_address:
             return []
         servers = self.survey.servers
@@ -243,7 +262,7 @@ class _Inspection:
         # Another cluster on this host, such as one for Kubernetes' events, often uses the same names.
         if on_same_port := [server for server in named if ports & _ports(server.peer_urls)]:
             return on_same_port
-        self._single(named)
+        self._single(named)  # raises if the name is ambiguous
         stopped = [server for server in named if not any(server.is_origin_of(other) for other in servers if other.pid)]
         return [server for server in stopped if not self._has_data_of_another(server)]
 
@@ -253,13 +272,19 @@ class _Inspection:
         return member_id_in_wal(machine_of(self.configured), server) not in ("", self.member_id)
 
     def _belongs_to_distribution(self, matches: Sequence[EtcdServer]) -> bool:
-        """An unused unit may have the same address. A process or a WAL shows that the member is a separate etcd."""
+        """Whether the member is the etcd of a distribution such as k3s.
+
+        An unused unit may have the same address. A process or a WAL shows that the member is a separate etcd.
+        """
         if not self.survey.distribution.owns_files or any(server.pid for server in matches):
             return False
         is_described = "service" in self.settings or self.has_commands or self.configured.is_certain
         return not is_described and not self._by_wal()
 
     def _single(self, servers: Sequence[EtcdServer]) -> EtcdServer | None:
+        """Return the one server that these entries describe, or None without any. Raises Problem if they are
+        several.
+        """
         if len({(server.data_dir, server.unit, server.manifest, server.container) for server in servers}) > 1:
             for server in servers:
                 self._refuse_obstacle(server)
@@ -267,6 +292,9 @@ class _Inspection:
         return next(iter(servers), None)
 
     def _next_start(self, running: EtcdServer | None, matches: Sequence[EtcdServer]) -> EtcdServer | None:
+        """Select the stored settings with which the member would start: those that started its process, if there are
+        any.
+        """
         host, candidates = self.configured, [server for server in matches if not server.pid]
         if running is not None:
             if origin := next((server for server in self.survey.servers if server.is_origin_of(running)), None):
@@ -288,12 +316,14 @@ class _Inspection:
         return None if any(server.pid for server in servers) else next(iter(servers), None)
 
     def _best(self, candidates: list[EtcdServer]) -> EtcdServer | None:
+        """Select one candidate: prefer those with a known data directory, and then those with the member's WAL."""
         candidates = [server for server in candidates if server.data_dir] or candidates
         if len(candidates) > 1:
             candidates = [server for server in self._by_wal() if server in candidates] or candidates
         return self._single(candidates)
 
     def _refuse_unmatched(self) -> None:
+        """Raise the Problem that best explains why no server on the host is the member."""
         self._refuse_other_local_etcd()
         host, servers = self.configured, self.survey.servers
         for server in servers:
@@ -310,7 +340,10 @@ class _Inspection:
         return bool(urls) and is_loopback(hostname_of(urls[0])) and urlsplit(urls[0]).port == _DEFAULT_PEER_PORT
 
     def _refuse_other_local_etcd(self) -> None:
-        """Every default etcd has the same loopback peer URL. The endpoints may be a tunnel to another machine."""
+        """Refuse a member with a loopback peer URL, unless this machine's server is evidently that member.
+
+        Every default etcd has the same loopback peer URL. The endpoints may be a tunnel to another machine.
+        """
         host, server = self.configured, self.result.server
         if host.ssh or host.data_dir or "ssh" in self.settings:
             return
@@ -319,7 +352,8 @@ class _Inspection:
         if server is not None:
             ports = _ports(self.settings.get("endpoints", "").split(","))
             has_port = not ports or bool(ports & _ports(server.endpoints))
-            if not self._has_default_peer_url() or (host.name == server.name and (has_port or server.container)):
+            is_same_server = host.name == server.name and (has_port or bool(server.container))
+            if not self._has_default_peer_url() or is_same_server:
                 return
         raise self._refusal("loopback-host", url=host.peer_urls[0])
 
@@ -329,7 +363,9 @@ class _Inspection:
             raise self._refusal(obstacle.id, **obstacle.facts | {"command": command})
 
     def _refuse_masked(self, kind: type[Problem]) -> None:
-        """systemd shows no settings of a masked unit, so that it looks like a missing one."""
+        """Raise `kind` if the member's unit is masked. systemd shows no settings for it, so it looks like a missing
+        one.
+        """
         host, running = self.result.host, self.result.running
         masked, service = self.survey.masked_units, host.service
         if running is not None:
@@ -339,6 +375,7 @@ class _Inspection:
             raise kind("unit-masked", code=REFUSED, member=host.name, host=host.place, service=service, command=command)
 
     def _select_supervisor(self) -> None:
+        """Complete the host with what stops and starts the member, and with its user, client URLs and quota."""
         host, running, stored = self.result.host, self.result.running, self.result.next_start
         if (server := self.result.server) is not None:
             host = replace(host, client_urls=server.endpoints, quota_bytes=_quota_bytes(server))
@@ -348,16 +385,20 @@ class _Inspection:
         self.result = replace(self.result, host=replace(host, user=user, is_certain=True))
 
     def _with_detected(self, host: MemberHost, running: EtcdServer | None, stored: EtcdServer | None) -> MemberHost:
+        """Add the manifest or the service that controls the member. Raises NoSupervisor if there is none."""
         if stored is not None and stored.manifest:
             return replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
-        if stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
+        runs_outside_service = running is not None and stored is not None and stored.is_stopped
+        if stored is None or not (stored.unit or stored.start) or runs_outside_service:
             self._refuse_masked(NoSupervisor)
             service = server.source if (server := running or stored) else host.service
             raise NoSupervisor("no-service", code=REFUSED, member=host.name, host=host.place, service=service)
         return self._with_service(host, stored)
 
     def _with_service(self, host: MemberHost, stored: EtcdServer) -> MemberHost:
-        """A container that a unit runs is controlled through that unit."""
+        """Add the unit or the commands that control the member. A container that a unit runs is controlled by that
+        unit.
+        """
         name = stored.unit or (host.service if "service" in self.settings else "")
         units = (server for server in self.survey.servers if not server.pid and not server.container)
         service = next((unit for unit in units if name and unit.unit in (name, f"{name}.service")), stored)
@@ -379,6 +420,7 @@ def _ports(urls: Sequence[str]) -> set[str]:
 
 
 def _quota_bytes(server: EtcdServer) -> int:
+    """Return the server's backend quota; 0 if it is unknown or unlimited."""
     quota = server.flags.get("quota-backend-bytes", "")
     if quota in ("", "0") and server.settings is not None and server.settings.is_direct and server.flags:
         return DEFAULT_QUOTA_BYTES

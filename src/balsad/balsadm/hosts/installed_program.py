@@ -65,22 +65,25 @@ def require_can_open(member: Installation, data_version: str) -> None:
 def require_not_newer(member: Installation, versions: Sequence[str]) -> None:
     """Raises Problem if the member's program is of a later series than all these. An image is the operator's choice."""
     host, installed, newest = member.host, require_program(member), max(map(series_of, versions), default=())
-    if installed is not None and not (installed.balsad or installed.image) and () < newest < installed.series:
+    if installed is None or installed.balsad or installed.image:
+        return
+    if _is_known_and_older(newest, installed.series):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise Problem("program-too-new", code=REFUSED, version=series_name(newest), **facts)
 
 
 def check_same_series(member: Installation, data_version: str, former_version: str) -> Finding | None:
-    """For a member of a new cluster. Raises Problem if it runs, and its program was replaced by a later series.
+    """Check that a member of a new cluster would not start with a later release series than its data has.
 
-    A member that is down is left to the operator: its host may have been upgraded or reinstalled on purpose.
+    Raises Problem if it runs, and its program was replaced by a later series. For a member that is down, it
+    returns a warning instead: its host may have been upgraded or reinstalled on purpose.
     """
     host, installed = member.host, require_program(member)
     if installed is None or installed.balsad or installed.series <= series_of(data_version):
         return None
     if running := running_release(member):
         require_not_newer(member, [running.version])
-    elif () < series_of(former_version) < installed.series:
+    elif _is_known_and_older(series_of(former_version), installed.series):
         if member.running is not None:  # its host does not show the program of its process
             require_not_newer(member, [former_version])
         facts = {"host": host.place, "found": installed.version, "version": former_version}
@@ -88,8 +91,15 @@ def check_same_series(member: Installation, data_version: str, former_version: s
     return None
 
 
+def _is_known_and_older(series: tuple[int, ...], other: tuple[int, ...]) -> bool:
+    """An unknown version has the empty series."""
+    return bool(series) and series < other
+
+
 def require_program(installation: Installation) -> Release | None:
-    """Raises Problem if the member's program is missing."""
+    """Return the release of the member's next start; None if that is unknown. Raises Problem if its program is
+    missing.
+    """
     release, stored, host = installed_release(installation), installation.stored, installation.host
     if stored is None or not has_program_on_host(installation):
         return release

@@ -48,12 +48,17 @@ def fetch_segments_since(machine: Machine, wal_dir: str, index: int, local_dir: 
     Returns False, and transfers nothing, unless that leaves out a segment.
     """
     names = list_segments(machine, wal_dir)
-    first = max((at for at, name in enumerate(names) if int(name[17:33], 16) <= index), default=0)
+    first = max((at for at, name in enumerate(names) if _first_index(name) <= index), default=0)
     if first == 0:
         return False
     for name in names[first:]:
         _fetch_segment(machine, wal_dir, name, local_dir)
     return True
+
+
+def _first_index(name: str) -> int:
+    """Return the index of a segment's first entry, from its name `SEQUENCE-INDEX.wal`."""
+    return int(name.removesuffix(".wal").partition("-")[2], 16)
 
 
 def stream_segments(machine: Machine, wal_dir: str, consume: Callable[[IO[bytes]], None]) -> None:

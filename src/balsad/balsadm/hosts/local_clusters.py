@@ -40,11 +40,12 @@ class InstalledMember:
 
     @property
     def is_configured(self) -> bool:
+        """Whether any of its URLs is set. A package's default unit has none."""
         return any(name.endswith("-urls") for name in self.server.flags)
 
     @property
     def is_in_container(self) -> bool:
-        """Also if the containers were not surveyed, so that only its process shows it. A static pod does not count."""
+        """Whether it is in a container, even if only its process shows that. A static pod does not count."""
         return bool(self.server.container or (self.server.container_id and not self.server.manifest))
 
     @property
@@ -87,27 +88,35 @@ def find_installed(
 
 
 def _is_guest(server: EtcdServer) -> bool:
+    """Whether it is a process with its own network and mounts, which no known container or static pod explains."""
     if not server.pid or server.container or server.manifest:
         return False
     return not shares_namespace(server.pid, "net") and not shares_namespace(server.pid, "mnt")
 
 
 def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
+    """Merge a host's processes and stored settings into one entry for each member, the running ones first.
+
+    Servers with unparsable settings are returned only if there is no other member.
+    """
     processes = [server for server in servers if server.pid]
     stored = [server for server in servers if not server.pid and server.endpoints]
     members = []
     for process in processes:
         origin = next((server for server in stored if _describes(server, process)), None)
         # Another user's environment cannot be read, and an invalid config file gives no settings.
-        is_readable = bool(process.endpoints) and (InstalledMember(process, True).is_configured or origin is None)
+        is_readable = bool(process.endpoints) and InstalledMember(process, is_running=True).is_configured
         members.append(InstalledMember(process if is_readable or origin is None else origin, is_running=True))
-    containers = {server.unit for server in stored if server.container}
+
+    units_of_containers = {server.unit for server in stored if server.container and server.unit}
     for server in stored:
         member = InstalledMember(server, is_running=False)
-        is_wrapper = not server.container and server.unit in containers - {""}
-        is_dormant = not member.is_configured and (server.is_stopped or not server.unit)
-        if not is_wrapper and not is_dormant and not any(_describes(server, process) for process in processes):
+        only_runs_container = not server.container and server.unit in units_of_containers
+        is_unused = not member.is_configured and (server.is_stopped or not server.unit)
+        is_running = any(_describes(server, process) for process in processes)
+        if not (only_runs_container or is_unused or is_running):
             members.append(member)
+
     unparsable = (
         replace(server, endpoints=(DEFAULT_LISTEN_URLS["listen-client-urls"],))
         for server in servers
@@ -123,6 +132,7 @@ def _describes(stored: EtcdServer, process: EtcdServer) -> bool:
 
 
 def group_by_cluster(members: Sequence[InstalledMember]) -> list[list[InstalledMember]]:
+    """Partition the members into clusters. A member that is a peer of several groups joins them into one."""
     clusters: list[list[InstalledMember]] = []
     for member in members:
         related = [cluster for cluster in clusters if any(_are_peers(member, other) for other in cluster)]
@@ -142,7 +152,9 @@ def _are_peers(first: InstalledMember, second: InstalledMember) -> bool:
 
 
 def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]:
-    """A container may have a network of its own, so it is not compared."""
+    """Find the stopped members whose port a running non-peer holds. A container may have its own network, and is
+    skipped.
+    """
     on_host = [member for member in members if not member.is_in_container]
     for member in (member for member in on_host if not member.is_running):
         for holder in (other for other in on_host if other.is_running and not _are_peers(member, other)):
@@ -154,24 +166,32 @@ def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]
 def listen_addresses(server: EtcdServer) -> list[tuple[str, int]]:
     """The hosts and ports of its client and peer listeners."""
     urls = (url for name, default in DEFAULT_LISTEN_URLS.items() for url in server.flags.get(name, default).split(","))
-    parts = (urlsplit(url.strip()) for url in urls if url.strip().startswith("http"))
-    return [
-        ("127.0.0.1" if part.hostname == "localhost" else part.hostname or "", int(port))
-        for part in parts
-        if (port := part.netloc.rpartition(":")[2]).isdecimal()
-    ]
+    addresses = []
+    for url in map(str.strip, urls):
+        if not url.startswith("http"):
+            continue
+        parts = urlsplit(url)
+        port = parts.netloc.rpartition(":")[2]
+        if port.isdecimal():
+            host = parts.hostname or ""
+            addresses.append(("127.0.0.1" if host == "localhost" else host, int(port)))
+    return addresses
 
 
 def _shared_address(wanted: EtcdServer, holder: EtcdServer) -> str:
     for host, port in listen_addresses(wanted):
         for other_host, other_port in listen_addresses(holder):
-            if port == other_port and (host == other_host or not {host, other_host}.isdisjoint(("0.0.0.0", "::"))):
+            has_wildcard = not {host, other_host}.isdisjoint(("0.0.0.0", "::"))
+            if port == other_port and (host == other_host or has_wildcard):
                 return f"{host}:{port}"
     return ""
 
 
 def loopback_endpoints(server: EtcdServer) -> list[str]:
-    """Where it serves this machine, if it uses no TLS. Its advertised URL may not lead to it from here."""
+    """Return at most one loopback URL of a server that advertises none, and uses no TLS.
+
+    Its advertised URL may not lead to it from this machine.
+    """
     urls = [url.strip() for url in server.flags.get("listen-client-urls", "").split(",") if url.strip()]
     if not all(url.startswith("http://") for url in (*urls, *server.endpoints)):
         return []

@@ -1,4 +1,4 @@
-"""The addresses of a host. All functions raise Problem."""
+"""Reads a host's network: its addresses, listeners, name resolution and connections. All functions raise Problem."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ class NetworkView:
     """Whether the process that was asked about has a network of its own."""
     addresses: tuple[str, ...] = ()
     binds_any_address: bool = False
+    """Whether a process may listen at an address that the host lacks."""
     listeners: frozenset[Port] = frozenset()
     resolved: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The addresses of each name; none if it does not resolve."""
@@ -37,6 +38,7 @@ class NetworkView:
     certificates: Mapping[str, str] = field(default_factory=dict)
     """By path: the certificates in that file, as PEM."""
     now: int | None = None
+    """The host's Unix time."""
 
 
 def view_network(
@@ -91,7 +93,7 @@ def assigned_addresses(machine: Machine) -> list[str]:
 
 
 def interface_addresses(machine: Machine) -> list[str]:
-    """As `ADDRESS/PREFIX`."""
+    """List the addresses of the host's interfaces, each as `ADDRESS/PREFIX`."""
     return re.findall(r"inet6? (\S+/\d+)", machine.run(_SCRIPT.call("list_interfaces")))
 
 

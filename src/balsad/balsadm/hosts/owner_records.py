@@ -25,7 +25,7 @@ _FORMAT: Final = 1
 
 
 def record_owner(host: MemberHost, user: str) -> None:
-    """`user` is `UID:GID`. Does nothing where this user may not write; a repair then asks for the setting."""
+    """Record the member's user, as `UID:GID`. Does nothing without write access; a repair then asks for the setting."""
     if recorded_owner(host) != user:
         record = {"format": _FORMAT, "host": host.ssh, "data_dir": host.data_dir, "start": host.start, "user": user}
         with suppress(OSError, Problem):
@@ -33,7 +33,7 @@ def record_owner(host: MemberHost, user: str) -> None:
 
 
 def recorded_owner(host: MemberHost) -> str:
-    """Empty without a record that can be read."""
+    """Return the recorded `UID:GID`; empty without a valid record."""
     try:
         record = parse_json(read_small_file(_path(host)))
         return record["user"] if record["format"] == _FORMAT and re.fullmatch(r"\d+:\d+", record["user"]) else ""

@@ -20,7 +20,10 @@ _PEER_FILES: Final = tuple(f"peer-{name}" for name in (*_TLS_FILES, "client-cert
 
 
 def require_path_access(member: Installation) -> None:
-    """Raises Problem. The data directory itself is not tested, because a repair sets its owner."""
+    """Raise Problem if the member's user cannot reach its directories, or read its config file or TLS files.
+
+    The data directory itself is not tested, because a repair sets its owner.
+    """
     host, server = member.host, member.next_start
     if server is None or not server.user or server.container:
         return
@@ -58,7 +61,10 @@ def _tls_files(server: EtcdServer) -> list[str]:
 
 
 def _commands_to_allow(denied: Mapping[str, Denial], user: str) -> Iterator[str]:
-    """A private key must not become readable for all, so a file gets another owner instead."""
+    """Yield the commands that give the user access to the denied paths.
+
+    A private key must not become readable for all, so a file gets another owner instead.
+    """
     for words, denials in (
         (("chmod", "a+x"), (Denial.DIRECTORY,)),
         (("chown", user), (Denial.OWNER, Denial.MODE)),

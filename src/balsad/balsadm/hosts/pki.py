@@ -15,16 +15,17 @@ _SCRIPT: Final = PERSIST + load_script(__name__, "pki.sh")
 
 
 def read_pem(machine: Machine, path: str) -> str:
-    """Only the certificates of a file."""
+    """Return the certificates in a PEM file, without any key."""
     return machine.run(_SCRIPT.call("print_certificates", path))
 
 
 def pem_labels(machine: Machine, path: str) -> list[str]:
+    """List the labels of the blocks in a PEM file, such as CERTIFICATE."""
     return machine.run(_SCRIPT.call("print_labels", path)).splitlines()
 
 
 def unwritable_directories(machine: Machine, path: str) -> list[str]:
-    """Of those that hold a file and the target of its link."""
+    """Test the directories that hold a file and the target of its link, and list those that cannot be written."""
     return machine.run(_SCRIPT.call("unwritable_directories", path)).splitlines()
 
 
@@ -48,7 +49,9 @@ def host_time_s(machine: Machine) -> int:
 
 
 def public_key_pem(machine: Machine, path: str) -> str | None:
-    """Empty if the key is missing, unreadable or encrypted. None if the host has no openssl."""
+    """Return the public half of a private key. Empty if that is missing, unreadable or encrypted; None without
+    openssl.
+    """
     printed = machine.run(_SCRIPT.call("print_public_key", path))
     return None if printed == "no-openssl" else printed
 
@@ -59,7 +62,7 @@ def sign(machine: Machine, key_path: str, data: bytes, *, is_raw: bool) -> bytes
 
 
 def generate_key(machine: Machine, path: str, owner: str, options: Sequence[str]) -> None:
-    """Does nothing if the key exists. `options` are those of `openssl genpkey`."""
+    """Create a private key for `owner`, unless the file exists. `options` are those of `openssl genpkey`."""
     machine.run(_SCRIPT.call("generate_key", path, owner, *options))
 
 

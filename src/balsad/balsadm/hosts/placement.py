@@ -1,6 +1,9 @@
 """Puts new data in place on a host, and moves old data aside. Nothing is deleted, and every step can be repeated.
 
 The script of `--print` contains the same shell functions. All Python functions raise Problem, OSError.
+
+`stamp` is the ID of the operation, which is in the name of the data that it moves aside. `expected` is the
+`fingerprint` of the data that the operation has checked; None skips that comparison.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ def variables(host: MemberHost, **more: str) -> Script:
 
 
 def require_movable(host: MemberHost) -> None:
+    """Refuse a member whose data could not be moved aside."""
     if paths := machine_of(host).run(_script(host).call("unmovable")).splitlines():
         raise Problem("data-unmovable", code=REFUSED, member=host.name, host=host.place, path=paths[0])
 
@@ -74,7 +78,10 @@ def lacks_log(files: str) -> bool:
 
 
 def place(host: MemberHost, archive: str, stamp: str, expected: str | None = None) -> None:
-    """Fails with CHANGED, and moves nothing, unless the old data has the `expected` fingerprint."""
+    """Move the old data aside, and unpack a local archive in its place.
+
+    Fails with CHANGED, and moves nothing, unless the old data has the `expected` fingerprint.
+    """
     command = _script(host, stamp, expected).call("receive_data", os.path.getsize(archive))
     machine_of(host).run(command, send=archive, timeout_s=DISK_WORK_S)
 
@@ -94,6 +101,7 @@ def is_retired(host: MemberHost) -> bool:
 
 
 def retire(host: MemberHost, stamp: str, expected: str | None = None, reason: Retirement = REMOVED) -> None:
+    """Move the data aside, and leave a file in its place that keeps etcd from starting (see retirement.py)."""
     machine_of(host).run(_script(host, stamp, expected).call("retire_data", reason.encode()))
 
 

@@ -1,4 +1,7 @@
-"""The servers that run on a host, according to /proc."""
+"""Reads the etcd processes on a host from /proc: their settings, users, units, containers and sockets.
+
+`detection.py` adds `process_questions` to its probe of a host, and passes the output to `read_processes`.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,9 @@ class Process:
     """The directory of that database, as the process sees it."""
 
     def describe(self, probe: Probe, mounts: Mapping[str, str]) -> EtcdServer:
+        """Build the server, with its config file. `mounts` translate the paths of its container to those of the
+        host.
+        """
         settings = replace(self.settings, mounts=mounts)
         if path := settings.config_path:
             source = f"/proc/{self.pid}/root{path}" if self.container_id and not mounts else path
@@ -84,28 +90,30 @@ def has_connections(machine: Machine, pid: str, ports: Sequence[int]) -> bool | 
 
 
 def read_processes(probe: Probe) -> Iterator[Process]:
-    """A process that ended while it was read, as in a crash loop, would seem to have the default settings."""
+    """Yield the processes of etcd and balsad, except those that ended while they were read.
+
+    Such a process, as in a crash loop, would seem to have the default settings.
+    """
     for pid in sorted(probe.sections["cmdline"].keys() - probe.sections["ended"].keys(), key=int):
         # balsad shows etcd's command line in place of its own, which was longer.
         arguments = tuple(probe.sections["cmdline"][pid].rstrip("\0").split("\0"))
         if server_arguments(arguments) is None or "--version" in arguments:
             continue
-        lines = probe.sections["environ"][pid].split("\n")
+        lines = probe.sections["environ"][pid].split("\n")  # \1 stands for a newline inside a value
         settings = MemberSettings(
             arguments=arguments,
             environment=dict(line.replace("\1", "\n").split("=", 1) for line in lines if "=" in line),
             directory=probe.text("cwd", pid).removesuffix(" (deleted)") or os.sep,
         )
-        groups, descriptor = (
-            probe.text("cgroup", pid),
-            re.search(r"(\d+) -> (.*)/member/snap/db", probe.text("fd", pid)),
-        )
+        cgroups = probe.text("cgroup", pid)
+        units, container_ids = _UNIT.findall(cgroups), re.findall("[0-9a-f]{64}", cgroups)
+        open_db = re.search(r"(?P<fd>\d+) -> (?P<data_dir>.*)/member/snap/db", probe.text("fd", pid))
         yield Process(
             pid=pid,
             settings=settings,
             user=probe.text("owner", pid),
-            unit="".join(_UNIT.findall(groups)[:1]),
-            container_id="".join(re.findall("[0-9a-f]{64}", groups)[-1:]),
-            open_db=f"/proc/{pid}/fd/{descriptor[1]}" if descriptor else "",
-            data_dir=descriptor[2] if descriptor else "",
+            unit=units[0] if units else "",
+            container_id=container_ids[-1] if container_ids else "",
+            open_db=f"/proc/{pid}/fd/{open_db['fd']}" if open_db else "",
+            data_dir=open_db["data_dir"] if open_db else "",
         )

@@ -1,4 +1,4 @@
-"""The program files of servers on a host. All functions raise Problem."""
+"""Identifies, tests, fetches and installs the etcd and balsad programs on a host. All functions raise Problem."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = PERSIST + load_script(__name__, "programs.sh")
 _INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
+"""The path of a release that balsadm has installed."""
 _REJECTED_FLAG: Final = re.compile(r"(?:not defined:|for flag|for) -([\w-]+)")
 _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)
 """An executable, or one of the scripts that balsad's wheel installs."""
@@ -25,8 +26,8 @@ def release_of_program(machine: Machine, path: str) -> Release | None:
     """What a program reports for --version; None if it does not run, or is neither etcd nor balsad."""
     printed = run_once(machine, _SCRIPT.call("print_version", path))
     version = re.search(r"(?m)^etcd Version: (\d+\.\d+\.\d+\S*)", printed)
-    own = re.search(r"\(balsad (\S+)\)", printed)
-    return None if version is None else Release(version=version[1], balsad=own[1] if own else "")
+    balsad_version = re.search(r"\(balsad (\S+)\)", printed)
+    return None if version is None else Release(version=version[1], balsad=balsad_version[1] if balsad_version else "")
 
 
 def release_of_service(machine: Machine, path: str) -> Release | None:

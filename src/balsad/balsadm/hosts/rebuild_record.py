@@ -59,7 +59,10 @@ class RebuildRecord:
 
 
 def is_same_server(planned: KnownMember, listed: KnownMember) -> bool:
-    """A member has no name until it has started, and its replacement may have another address."""
+    """Whether two entries have the same name, or share a peer URL.
+
+    A member has no name until it has started, and its replacement may have another address.
+    """
     return planned.name == listed.name or not set(planned.peer_urls).isdisjoint(listed.peer_urls)
 
 

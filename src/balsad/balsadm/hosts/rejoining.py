@@ -30,14 +30,14 @@ _DEFAULTS: Final = {"listen-client-urls": "http://localhost:2379", "listen-peer-
 def require_rejoins(
     member: Installation, changes: Changes, endpoints: Sequence[str], *, may_move: bool = False
 ) -> None:
-    """Checks the stored settings, with `changes`. `may_move`: the operation sets its addresses. Raises Problem."""
+    """Refuse stored settings that, after `changes`, force a new cluster or drop a listener in use. Raises Problem.
+
+    `may_move` says that the operation sets the member's addresses, so that its listeners are not checked.
+    """
     stored = member.next_start
-    if (
-        stored is None
-        or stored.settings is None
-        or not stored.flags
-        or not supervisor_of(member.host).starts_stored_settings
-    ):
+    if stored is None or stored.settings is None or not stored.flags:
+        return  # its settings are unknown
+    if not supervisor_of(member.host).starts_stored_settings:
         return
     values = {name: value for name, value in {**stored.flags, **changes}.items() if value}
     if _is_forced(values):
@@ -83,12 +83,19 @@ def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], en
     The sockets are the evidence: a config file shows only the edited values, and a URL may lead through a proxy.
     """
     advertised = values.get("advertise-client-urls", "").split(",")
-    own = {name for name, _ in _addresses([*advertised, *host.peer_urls])}
-    used = [(name, port) for name, port in _addresses(endpoints) if name in own or (is_loopback(name) and not host.ssh)]
-    needed = {"listen-client-urls": [*_addresses(advertised), *used], "listen-peer-urls": _addresses(host.peer_urls)}
+    own_hosts = {name for name, _ in _addresses([*advertised, *host.peer_urls])}
+    used_endpoints = [
+        (name, port)
+        for name, port in _addresses(endpoints)
+        if name in own_hosts or (is_loopback(name) and not host.ssh)
+    ]
+    needed = {
+        "listen-client-urls": [*_addresses(advertised), *used_endpoints],
+        "listen-peer-urls": _addresses(host.peer_urls),
+    }
     for setting, addresses in needed.items():
         value = values.get(setting)
-        if not value or re.search("[$%]", value):
+        if not value or re.search("[$%]", value):  # unknown, or it has an unexpanded variable
             continue
         listeners = _addresses([*value.split(","), *values.get("listen-client-http-urls", "").split(",")])
         for name, port in addresses:
@@ -109,13 +116,16 @@ def _addresses(urls: Sequence[str]) -> list[_Address]:
 
 
 def _serves(listeners: Sequence[_Address], name: str, port: int) -> bool:
-    """A host name may resolve to any of the host's addresses."""
+    """Whether one of the listeners gets connections to this host and port. A name may resolve to any of the
+    addresses.
+    """
     wanted = _ip_address(name)
-    bound = [_ip_address(own) for own, own_port in listeners if own_port == port]
+    bound = [_ip_address(listen_host) for listen_host, listen_port in listeners if listen_port == port]
     return any(not wanted or address in ("", "0.0.0.0", "::", wanted) for address in bound)
 
 
 def _ip_address(name: str) -> str:
+    """Normalize an IP address or `localhost`; empty for any other name."""
     try:
         return str(ipaddress.ip_address("127.0.0.1" if name == "localhost" else name))
     except ValueError:
@@ -127,8 +137,9 @@ def _sockets(host: MemberHost, pid: str) -> Iterator[_Address]:
     probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_sockets", pid))
     inodes = re.findall(r"socket:\[(\d+)\]", probe.text("fd"))
     for fields in map(str.split, probe.text("tcp").splitlines()):
-        if fields[9] in inodes:
-            words, _, port = fields[1].partition(":")
+        local_address, inode = fields[1], fields[9]  # the columns of /proc/net/tcp
+        if inode in inodes:
+            words, _, port = local_address.partition(":")
             packed = b"".join(bytes.fromhex(word)[::-1] for word in re.findall(".{8}", words))
             yield str(ipaddress.ip_address(packed)), int(port, 16)
 

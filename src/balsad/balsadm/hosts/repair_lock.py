@@ -23,6 +23,10 @@ _SCRIPT: Final = PATHS + load_script(__name__, "repair_lock.sh")
 
 
 class LockState(NamedTuple):
+    """The holder's text, which is empty without a lock, and the time and age of its last renewal by the store's
+    clock.
+    """
+
     text: str = ""
     renewed_at: int = 0
     age_s: int = 0
@@ -31,24 +35,30 @@ class LockState(NamedTuple):
 
 
 class LockStore(Protocol):
+    """The place of one member's lock: a file on its host or, for a pod, an annotation of its claim."""
+
     def read(self) -> LockState: ...
 
     def take(self, text: str, expired: str, *, creates: bool) -> str:
-        """Replaces a lock with the text `expired`. Returns another holder's text, MISSING, or an empty string."""
+        """Take the lock, also from a holder with the text `expired`. `creates` allows creating its directory or claim.
+
+        Returns an empty string on success, and otherwise the other holder's text or MISSING.
+        """
 
     def renew(self, mark: str) -> str:
-        """Returns the text of another holder."""
+        """Renew the lock if its text ends with `mark`. Otherwise, return the text of the other holder."""
 
-    def expire(self, mark: str) -> None: ...
+    def expire(self, mark: str) -> None:
+        """Make this holder's lock look expired, without removing it."""
 
     def release(self, mark: str, origin: str) -> None:
-        """Also releases a lock whose mark is `origin`: the format without `#TOKEN`."""
+        """Remove this holder's lock. It may also end with `origin`, which is the format without `#TOKEN`."""
 
     def repairs(self) -> list[str]:
         """The stamps of operations that have moved the data aside, with at least the last one."""
 
     def removal_command(self) -> str:
-        """For the operator."""
+        """The command with which the operator removes the lock."""
 
 
 class LockFile:
@@ -57,7 +67,10 @@ class LockFile:
 
     def read(self) -> LockState:
         match = re.fullmatch(r"(\d+) (\d+) (.*)", self._run("read_lock"), re.DOTALL)
-        return LockState(match[3], int(match[2]), int(match[1]) - int(match[2])) if match else LockState()
+        if match is None:
+            return LockState()
+        now, renewed_at, text = match.groups()
+        return LockState(text=text, renewed_at=int(renewed_at), age_s=int(now) - int(renewed_at))
 
     def take(self, text: str, expired: str, *, creates: bool) -> str:
         return self._run("take_lock", text, expired, "yes" if creates else "")

@@ -84,12 +84,13 @@ def discard(host: MemberHost, stamp: str) -> None:
 
 @contextmanager
 def uploading(hosts: Sequence[MemberHost], stamp: str, db_id: str = "") -> Iterator[Upload]:
-    """An upload to those of the hosts that lack the file. Without its `commit`, nothing is staged."""
+    """Begin an upload to those of the hosts that lack the file. Without its `commit`, nothing is staged."""
+    # A host responds that it has the file, or else with its checksum programs.
     responses = on_all(hosts, lambda host: _call(host, stamp, "survey_staged", db_id).split())
-    pairs = [(host, response) for host, response in zip(hosts, responses, strict=True) if response != [_STAGED]]
-    programs = [_checksum_program(host, offered) for host, offered in pairs]
-    with ThreadPoolExecutor(max(1, len(pairs))) as pool:
-        upload = Upload([host for host, _ in pairs], programs, stamp, pool)
+    lacking = [(host, response) for host, response in zip(hosts, responses, strict=True) if response != [_STAGED]]
+    programs = [_checksum_program(host, offered) for host, offered in lacking]
+    with ThreadPoolExecutor(max(1, len(lacking))) as pool:
+        upload = Upload([host for host, _ in lacking], programs, stamp, pool)
         try:
             yield upload
         except BaseException:
@@ -100,7 +101,12 @@ def uploading(hosts: Sequence[MemberHost], stamp: str, db_id: str = "") -> Itera
 
 
 class Upload:
-    """The slowest host sets the pace, so only a few blocks are in memory."""
+    """Streams one file to several hosts, with a thread and a bounded queue for each. Call `write`, and then
+    `commit`.
+
+    The slowest host sets the pace, so only a few blocks are in memory. An empty block ends a queue. `programs`
+    has each host's checksum program.
+    """
 
     def __init__(
         self, hosts: Sequence[MemberHost], programs: Sequence[str], stamp: str, pool: ThreadPoolExecutor
@@ -117,7 +123,7 @@ class Upload:
 
     @property
     def db_id(self) -> str:
-        """Of all that was written."""
+        """The ID of all that was written so far."""
         return _format_id(self._size, self._checksum)
 
     def write(self, piece: bytes) -> None:
@@ -156,6 +162,7 @@ class Upload:
             _put(queue, b"", call)
 
     def _flush(self) -> None:
+        """Send the buffered pieces to all hosts as one block. Raises the error of a host whose call has ended."""
         block, self._pieces, self._sent = b"".join(self._pieces), [], self._size
         for host, queue, call in zip(self.hosts, self._queues, self._calls, strict=True):
             if block and not _put(queue, block, call):
@@ -168,7 +175,7 @@ class Upload:
 
 
 def _put(queue: Queue[bytes], block: bytes, call: Future[str]) -> bool:
-    """Returns False if the call has ended, and so takes no more blocks."""
+    """Wait to add a block to a host's queue. Returns False if its call has ended, and so takes no more blocks."""
     while not call.done():
         with suppress(Full):
             queue.put(block, timeout=_FAILURE_POLL_S)
@@ -192,7 +199,7 @@ def _reading(path: str, text_id: str) -> Iterator[Iterator[bytes]]:
 
 
 def _checksum_program(host: MemberHost, offered: Sequence[str]) -> str:
-    """`cksum` is many times faster, but Debian's BusyBox has none."""
+    """Choose among the host's programs. `cksum` is many times faster than `md5sum`, but Debian's BusyBox has none."""
     if "cksum" in offered and shutil.which("cksum"):
         return "cksum"
     if "md5sum" not in offered:

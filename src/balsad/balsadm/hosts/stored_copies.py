@@ -1,4 +1,6 @@
-"""Old data directories and snapshot files on a host. They are untrusted input, and none is changed or executed.
+"""Finds and fetches the old data directories and snapshot files on a host, for the survey's search for lost writes.
+
+They are untrusted input, and none is changed or executed. `list_copies` takes three steps:
 
     list      names, sizes and times, in all places at once; one that hangs is named
     select    a few files of each series, such as etcd-DATE.tar.gz
@@ -43,7 +45,9 @@ _LIKELY_NAME: Final = re.compile(r"(?i)etcd|snap|on-demand|member|\.db\b|/db[^/]
 _SNAPSHOT_NAME: Final = re.compile(r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip|age|gpg|enc))*$")
 _PAGE_BYTES: Final = 4096
 _HASH_BYTES: Final = 32
+"""`etcdctl snapshot save` appends a SHA-256 digest to the pages."""
 _PER_SERIES: Final = 3
+"""Files form a series if their paths differ only in numbers."""
 _EXAMINED_MAX: Final = 120
 _DIRECTORIES_MAX: Final = 40
 _SKIPPED_MAX: Final = 5
@@ -96,6 +100,12 @@ class HostListing:
 
 
 class _Record(NamedTuple):
+    """One line `KIND[:DETAIL] FIRST SECOND PATH` of the scripts' output.
+
+    For a file, the two numbers are its time and its size. For the kind `trusted`, they are a user ID and a group
+    ID.
+    """
+
     path: str
     first: int
     second: int
@@ -108,12 +118,15 @@ _Records = dict[str, list[_Record]]
 def list_copies(host: MemberHost, *, with_temporary_files: bool = False) -> HostListing:
     """Search the usual places. Any user can put a file into `TEMPORARY_DIRECTORIES`, so those need a reason."""
     listed = _run(host, _PLACE_S, "list_copies", *(TEMPORARY_DIRECTORIES if with_temporary_files else ()))
+    # When the member's present data began: the birth of its WAL directory, or else its oldest file.
     began_at = float(max((record.first for record in listed["began"]), default=0))
     oldest_at = min((float(record.first) for record in listed["own"]), default=None)
     directories = [replace(db, path=db.path.rpartition("/snap")[0]) for db in _files(listed["directory"])]
-    directories, files = _in_turns(directories), select_files(_files(listed["file"]), began_at or oldest_at)
+    directories = _interleaved(directories)
+    files = select_files(_files(listed["file"]), began_at or oldest_at)
     selected = [*directories[:_DIRECTORIES_MAX], *files[:_EXAMINED_MAX]]
     surplus = [*directories[_DIRECTORIES_MAX:], *filter(_is_likely, files[_EXAMINED_MAX:])]
+
     skipped = [Skipped(path, SkipReason.HUNG) for path in _unfinished(listed)]
     skipped += [Skipped(record.path, SkipReason.NAME) for record in listed["name"]]
     skipped += [Skipped(posixpath.dirname(file.path), SkipReason.TOO_MANY) for file in surplus]
@@ -129,6 +142,7 @@ def list_copies(host: MemberHost, *, with_temporary_files: bool = False) -> Host
 
 
 def _run(host: MemberHost, deadline_s: int, *command: object) -> _Records:
+    """Run a function of the scripts on the host, under a deadline, and return its records by kind."""
     data_dir = host.data_dir.rstrip("/")
     variables = {"data_dir": data_dir, "wal_dir": host.wal_dir or f"{data_dir}/member/wal", "data_user": host.user}
     script = _SCRIPT.call("with_deadline", deadline_s, *command, **variables)
@@ -141,18 +155,20 @@ def _run(host: MemberHost, deadline_s: int, *command: object) -> _Records:
 
 
 def _unfinished(records: _Records) -> list[str]:
+    """List the places whose search has begun, and has not ended in time."""
     return sorted(
         Counter(record.path for record in records["begin"]) - Counter(record.path for record in records["end"])
     )
 
 
 def _files(records: Iterable[_Record]) -> list[StoredFile]:
-    """Each once, the newest first."""
+    """Turn records into files, each once and the newest first."""
     files = {record.path: StoredFile(record.path, float(record.first), record.second) for record in records}
     return sorted(files.values(), key=lambda file: (file.written_at, file.path), reverse=True)
 
 
 def _abridged(skipped: Sequence[Skipped]) -> tuple[Skipped, ...]:
+    """Keep only the first few skipped paths for each reason."""
     kept: list[Skipped] = []
     for reason in SkipReason:
         kept += [item for item in dict.fromkeys(skipped) if item.reason is reason][:_SKIPPED_MAX]
@@ -160,7 +176,10 @@ def _abridged(skipped: Sequence[Skipped]) -> tuple[Skipped, ...]:
 
 
 def _peers(texts: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """A text is a member's JSON, or the path and the value of one of its two nodes in the v2 tree."""
+    """Extract the name and the first peer URL of each member.
+
+    A text is a member's JSON, or the path and the value of one of its two nodes in the v2 tree.
+    """
     names, urls = {}, {}
     for text in texts:
         fields = text.replace("\\", "")
@@ -184,14 +203,14 @@ def select_files(files: Sequence[StoredFile], began_at: float | None) -> list[St
     for file in files:
         series[re.sub(r"\d+", "0", file.path)].append(file)
     selected = []
-    for own in series.values():
-        earlier = [file for file in own if began_at is not None and file.written_at <= began_at]
-        largest = max(own, key=lambda file: file.size_bytes)
-        selected += list(dict.fromkeys([*own[:_PER_SERIES], *earlier[:_PER_SERIES], largest]))
-    return sorted(_in_turns(selected), key=lambda file: not _is_likely(file))
+    for in_series in series.values():
+        earlier = [file for file in in_series if began_at is not None and file.written_at <= began_at]
+        largest = max(in_series, key=lambda file: file.size_bytes)
+        selected += list(dict.fromkeys([*in_series[:_PER_SERIES], *earlier[:_PER_SERIES], largest]))
+    return sorted(_interleaved(selected), key=lambda file: not _is_likely(file))
 
 
-def _in_turns(files: Sequence[StoredFile]) -> list[StoredFile]:
+def _interleaved(files: Sequence[StoredFile]) -> list[StoredFile]:
     """Alternate between the top-level directories, so that many files in one cannot displace the others."""
     groups = defaultdict(list)
     for file in files:
@@ -200,6 +219,7 @@ def _in_turns(files: Sequence[StoredFile]) -> list[StoredFile]:
 
 
 def _is_likely(file: StoredFile) -> bool:
+    """Whether its size or its name suggests a database."""
     has_whole_pages = file.size_bytes > _PAGE_BYTES and file.size_bytes % _PAGE_BYTES in (0, _HASH_BYTES)
     return has_whole_pages or bool(_LIKELY_NAME.search(file.path))
 
@@ -208,6 +228,12 @@ def _is_likely(file: StoredFile) -> bool:
 
 
 def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) -> HostListing:
+    """Read the content and the owners of the selected files, and sort them into directories, snapshots and skipped
+    ones.
+
+    The content of a file is `db`, `packed` (an archive with a database), `opaque` (an archive that the host
+    cannot open) or `other`. An *irregular* path is a link or a special file inside a directory.
+    """
     arguments: list[object] = []
     for file in selected:
         arguments += [_LIKELY_SCAN_BYTES if _LIKELY_NAME.search(file.path) else _OTHER_SCAN_BYTES, file.path]
@@ -218,6 +244,7 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
     finished = {record.path for record in records["end"]}
     irregular = [record.path for record in (*records["irregular"], *records["name"])]
     skipped = [Skipped(path, SkipReason.IRREGULAR) for path in irregular]
+
     directories, snapshots = [], []
     for found in selected:
         writers = [record.detail for record in records["writer"] if record.path == found.path]
@@ -230,7 +257,7 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
         elif content == "directory":
             if not any(path.startswith(f"{file.path}/") for path in irregular):
                 directories.append(file)
-            elif {f"{file.path}/snap", f"{file.path}/snap/db"}.isdisjoint(irregular):
+            elif {f"{file.path}/snap", f"{file.path}/snap/db"}.isdisjoint(irregular):  # its db file is still usable
                 snapshots.append(replace(file, path=f"{file.path}/snap/db"))
         elif content in ("db", "packed") or (content == "opaque" and _LIKELY_NAME.search(file.path)):
             snapshots.append(replace(file, is_packed=content != "db"))
@@ -252,7 +279,8 @@ def _other_writer(writers: Sequence[str], trusted: Sequence[_Record]) -> str:
         mode, user = int(hex_mode, 16), user_id if name == "UNKNOWN" else name
         if int(user_id) not in users:
             return user
-        if stat.S_ISLNK(mode) or (stat.S_ISDIR(mode) and mode & stat.S_ISVTX):
+        is_sticky_directory = stat.S_ISDIR(mode) and mode & stat.S_ISVTX  # others cannot replace its entries
+        if stat.S_ISLNK(mode) or is_sticky_directory:
             continue
         if mode & stat.S_IWOTH or (mode & stat.S_IWGRP and int(group_id) not in groups):
             open_to_others = f"{user} ({stat.filemode(mode)})"
@@ -260,6 +288,7 @@ def _other_writer(writers: Sequence[str], trusted: Sequence[_Record]) -> str:
 
 
 def _is_foreign_link(writer: str, trusted: Sequence[_Record]) -> bool:
+    """Whether this writer is a symbolic link that belongs to an untrusted user."""
     user_id, _, hex_mode, _ = writer.split(":", 3)
     return stat.S_ISLNK(int(hex_mode, 16)) and all(int(user_id) != ids.first for ids in trusted)
 

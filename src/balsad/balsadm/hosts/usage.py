@@ -1,4 +1,8 @@
-"""What a member's process uses of its host: CPU, memory, volumes and sockets. All functions raise Problem."""
+"""What a member's process uses of its host: CPU, memory, volumes and sockets. All functions raise Problem.
+
+`read_usage` runs usage.sh on the host, and `parse_usage` turns its output into a report. The last section has
+other questions about a member's process and files.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +26,7 @@ from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
 
 CLOSED_WINDOW_S: Final = 1
+"""For how long a report watches for connections that end."""
 KILL_REPORTED_S: Final = 3600
 """For so long after its start, a member is reported as killed."""
 _RESTART_DELAY_S: Final = 600
@@ -64,31 +69,36 @@ class UsageQuery:
     """The parts of a report that cost more, or need not be repeated."""
 
     last_exit: bool = False
+    """Whether to find out if its previous process ran out of memory."""
     sockets: bool = False
+    """Whether to list its clients' connections."""
     closed_sockets: bool = False
+    """Whether to add those that end within CLOSED_WINDOW_S."""
 
 
 def read_usage(host: MemberHost, server: EtcdServer, query: UsageQuery) -> UsageReport:
-    """`host` has the member's directories, and `server` is its process."""
+    """Measure a member in one call to its host. `host` has its directories, and `server` is its process."""
     wal_dir = _wal_dir(host)
     calls = [_SCRIPT.call("probe_limits", pid=server.pid)]
     if host.data_dir:
         calls.append(_call("probe_volumes", host.data_dir, wal_dir))
     if query.last_exit:
         calls.append(_call("probe_last_exit", server.unit, KILL_REPORTED_S, _RESTART_DELAY_S))
-    if listeners := _listeners(server) if query.sockets else []:
+    if query.sockets and (listeners := _listeners(server)):
+        # Filters in the syntax of `ss`.
         incoming = " or ".join(f"src {ip}:{port}" if ip else f"sport = :{port}" for ip, port in listeners)
         if query.closed_sockets:
             calls.append(_call("probe_closed_sockets", f"( {incoming} )", CLOSED_WINDOW_S))
         calls.append(_call("probe_sockets", f"( {incoming} )"))
         if server.settings is not None:  # a program that embeds etcd is also its client
-            calls.append(_call("probe_own_sockets", f"( {' or '.join(f'dport = :{port}' for _, port in listeners)} )"))
+            outgoing = " or ".join(f"dport = :{port}" for _, port in listeners)
+            calls.append(_call("probe_own_sockets", f"( {outgoing} )"))
     probe = Probe(machine_of(host)).ask(*calls, _call("probe_cost"))
     return parse_usage(probe.sections, f"{host.data_dir}/member/snap/db", wal_dir)
 
 
 def _call(function: str, *arguments: object) -> str:
-    """Of a function that an earlier call of the same probe has defined."""
+    """Build the call of a function that an earlier call of the same probe has defined."""
     return Script().call(function, *arguments)
 
 
@@ -109,6 +119,7 @@ def _listeners(server: EtcdServer) -> list[tuple[str, int]]:
 
 
 def _specific_ip(name: str) -> str:
+    """Return an IP address as `ss` writes it; empty for a name, and for the address that stands for any."""
     with suppress(ValueError):
         if not (address := ipaddress.ip_address(name)).is_unspecified:
             return f"[{address}]" if address.version == 6 else str(address)
@@ -116,8 +127,9 @@ def _specific_ip(name: str) -> str:
 
 
 def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_dir: str) -> UsageReport:
-    """The output of usage.sh, by the kind and the name of each section."""
+    """Build the report from the output of usage.sh, which is given by the kind and the name of each section."""
     text = defaultdict(str, {kind: named.get("", "").strip() for kind, named in sections.items()})
+    # /proc/PID/stat of a process that is neither a zombie nor dead: its name, and its start time in ticks.
     process = re.fullmatch(r"\d+ \((.*)\) [^ZX](?: \S+){18} (\d+) .*", text["stat"], re.DOTALL)
     if process is None:
         return UsageReport(is_running=False)
@@ -126,7 +138,7 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
     allowed, online = _cpus(host.get("Cpus_allowed_list", "")), _cpus(text["online"])
     cpu_groups, memory_groups = _cgroups(text["cgroup"], "cpu"), _cgroups(text["cgroup"], "memory")
     quota_cores, throttled_s = min(_quotas(cpu_groups), default=(0.0, 0.0))
-    used, limit = max(_memory_limits(memory_groups), key=lambda pair: pair[0] / pair[1], default=(0, 0))
+    used, limit = max(_memory_limits(memory_groups), key=_used_share, default=(0, 0))
     snapshots = re.findall(r"-([0-9a-f]{16})\.snap$", sections.get("sizes", {}).get("snapshots", ""), re.MULTILINE)
     usage = HostUsage(
         cores=len(allowed & online or allowed),
@@ -145,14 +157,14 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
     report = UsageReport(is_running=True, usage=usage, throttled_s=throttled_s, cost_s=cost_s)
     if not text["listing"].endswith("works"):
         return replace(report, sockets_error=text["listing"].partition("\n")[0])
-    own = set(map(socket_name, text["own"].split()))
+    own = set(map(socket_name, text["own"].split()))  # the connections of the process to itself
     return replace(
         report, sockets=SocketTable(open=_sockets(text["sockets"], own), closed=_sockets(text["closed"], own))
     )
 
 
 def _cpus(ranges: str) -> set[int]:
-    """0-3,8"""
+    """Parse a list of CPUs such as `0-3,8`."""
     pairs = re.findall(r"(\d+)(?:-(\d+))?", ranges)
     return {cpu for first, last in pairs for cpu in range(int(first), int(last or first) + 1)}
 
@@ -161,7 +173,7 @@ def _cpus(ranges: str) -> set[int]:
 
 
 def _cgroups(text: str, controller: str) -> list[_Cgroup]:
-    """The member's own, then those above it."""
+    """Parse the files of one controller: for the member's own cgroup, and then for those above it."""
     groups: dict[str, dict[str, str]] = defaultdict(dict)
     for depth, file, line in re.findall(rf"(?m)^{controller} (\d+) (\S+) (.*)", text):
         name, _, value = line.partition(" ")
@@ -170,12 +182,12 @@ def _cgroups(text: str, controller: str) -> list[_Cgroup]:
 
 
 def _count(group: _Cgroup, *names: str) -> int:
-    """The sum of those that are numbers."""
+    """Add up these values of a cgroup, as far as they are numbers."""
     return sum(int(group[name]) for name in names if group.get(name, "").isdecimal())
 
 
 def _quotas(groups: Sequence[_Cgroup]) -> Iterator[tuple[float, float]]:
-    """In cores, each with the time for which it has been used up."""
+    """Yield each CPU quota in cores, with the seconds for which it has been used up."""
     for group in groups:
         text = group.get("cpu.max") or f"{group.get('cpu.cfs_quota_us')} {group.get('cpu.cfs_period_us')}"
         if match := re.fullmatch(r"(\d+) ([1-9]\d*)", text):
@@ -193,8 +205,17 @@ def _memory_limits(groups: Sequence[_Cgroup]) -> Iterator[tuple[int, int]]:
             yield _count(group, *(f"memory.stat:{name}" for name in names)), limit
 
 
+def _used_share(used_and_limit: tuple[int, int]) -> float:
+    used, limit = used_and_limit
+    return used / limit
+
+
 def _was_killed(text: Mapping[str, str], groups: Sequence[_Cgroup], name: str, started_s: float) -> bool:
-    """By the last end of its unit, by the kernel log, or by the counter of a cgroup that has outlived the restart."""
+    """Whether the member's previous process was killed for lack of memory.
+
+    The last end of its unit shows that, or the kernel log, or the counter of a cgroup that has outlived the
+    restart.
+    """
     if text["exits"]:
         return not _CLEAN_EXIT.search(text["exits"])
     if not groups:
@@ -213,7 +234,7 @@ def _was_killed(text: Mapping[str, str], groups: Sequence[_Cgroup], name: str, s
 
 
 def _volumes(sections: Mapping[str, Mapping[str, str]], listed: str, database: str, wal_dir: str) -> Iterator[Volume]:
-    """That of the database, and that of the WAL if it is another one."""
+    """Yield the volume of the database, and that of the WAL if it is another one. `listed` has their block counts."""
     devices: dict[str, str] = {}
     parts: dict[str, dict[str, int]] = defaultdict(dict)
     for part in VOLUME_PARTS:
@@ -222,13 +243,15 @@ def _volumes(sections: Mapping[str, Mapping[str, str]], listed: str, database: s
         for size_kib, path in re.findall(r"(?m)^(\d+)\t(.*)", sections.get("sizes", {}).get(part, "")):
             sizes = parts[devices.get(path, "")]
             sizes[part] = sizes.get(part, 0) + 1024 * int(size_kib)
-    for block, total, unused, free, path in re.findall(r"(?m)^(\d+) (\d+) (\d+) (\d+) (.*)", listed):
+    for block_bytes, total_blocks, unused_blocks, available_blocks, path in re.findall(
+        r"(?m)^(\d+) (\d+) (\d+) (\d+) (.*)", listed
+    ):
         if database in devices and path in devices and (sizes := parts.pop(devices[path], {})):
-            used = int(block) * (int(total) - int(unused))
+            used = int(block_bytes) * (int(total_blocks) - int(unused_blocks))
             yield Volume(
                 path=wal_dir if path == wal_dir else database.removesuffix("/member/snap/db"),
                 used=used,
-                free=int(block) * int(free),
+                free=int(block_bytes) * int(available_blocks),
                 parts={**sizes, "other": max(0, used - sum(sizes.values()))},
             )
 
@@ -243,6 +266,7 @@ def socket_name(place: str) -> str:
 
 
 def _sockets(text: str, own: set[str]) -> dict[str, Socket]:
+    """Parse the connections by client, without those in `own`."""
     rows = re.findall(r"(?m)^(\S+:\d+) (\d+) (\d+) (\d+) (\d+)$", text)
     sockets = {socket_name(place): Socket(*map(int, counters)) for place, *counters in rows}
     return {name: socket for name, socket in sockets.items() if name not in own}

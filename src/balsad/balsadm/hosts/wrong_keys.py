@@ -40,7 +40,7 @@ def read_wrong_keys(host: MemberHost) -> WrongKeys | None:
 
 
 def parse_mark(text: str) -> WrongKeys:
-    """A damaged mark still shows that the data is wrong. It leads to the smaller repair."""
+    """Parse the mark. A damaged one still shows that the data is wrong, and leads to replacing only this member."""
     try:
         return of_plain(WrongKeys, json.loads(text))
     except (ValueError, TypeError):

@@ -41,6 +41,7 @@ _WITHOUT_KEY: Final = re.compile(
 )
 """Flags that have no key, or one that depends on the release."""
 _TYPED: Final = re.compile(r"true|false|0|-?[1-9]\d*")
+"""Booleans and integers, which are written without quotes."""
 
 
 def has_key(setting: str) -> bool:
@@ -84,6 +85,7 @@ def yaml_entry(mapping: Any, key: str) -> tuple[Any, Any]:
 
 
 def yaml_scalar(value: str) -> str:
+    """Write a string as YAML, with quotes unless it reads back unchanged without them."""
     is_plain = re.fullmatch(r"[\w./-][\w@+=:,./-]*[\w/]", value) and yaml.safe_load(value) == value
     return value if is_plain else json.dumps(value)
 
@@ -103,29 +105,37 @@ def spell_value(name: str, value: str) -> str:
 
 
 def _config_scalar(name: str, value: str) -> str:
+    """Write a flag's value as YAML of the type that etcd expects for it."""
     if _go_type(name) == "[]string" or "-allowed-" in name:
         return json.dumps(value.split(",") if value else [])
     return value if _go_type(name) != "string" and _TYPED.fullmatch(value) else yaml_scalar(value)
 
 
 def set_value(text: str, name: str, value: str | None) -> str:
-    """Replace, add or (with None) remove a setting in the first document."""
+    """Replace, add or (with None) remove a setting in the first document.
+
+    The text is edited at the positions of PyYAML's nodes. "Flow style" is YAML in braces, such as JSON.
+    """
     text = ending_in_newline(text)
     mapping: Any = next(yaml.compose_all(text.replace("\t", " ")), None)
     section, key = key_of(name)
     scalar = "" if value is None else _config_scalar(name, value)
     if mapping.flow_style and scalar:  # JSON stays JSON
         scalar = json.dumps(yaml.safe_load(scalar))
+
+    # Enter the setting's section, and create that if necessary.
     if section:
         if not _has_entry(mapping, section):
             entries = f' {{"{key}": {scalar}}}' if mapping.flow_style else f"\n  {key}: {scalar}"
             return _add_entry(text, mapping, section, entries)
         section_node, mapping = yaml_entry(mapping, section)
-        if mapping.value == "":
+        if mapping.value == "":  # the section has no entry yet
             at = text.index("\n", section_node.end_mark.index)
             return f"{text[:at]}\n{' ' * section_node.start_mark.column}  {key}: {scalar}{text[at:]}"
     if not _has_entry(mapping, key):
         return _add_entry(text, mapping, key, f" {scalar}")
+
+    # The key exists. Keep the type of its value: a list, or a string.
     key_node, node = yaml_entry(mapping, key)
     if isinstance(node, yaml.SequenceNode):
         scalar = json.dumps((value or "").split(","))
@@ -135,6 +145,8 @@ def set_value(text: str, name: str, value: str | None) -> str:
     start, end = key_node.start_mark, node.end_mark.index
     if value is not None:
         return f"{text[: key_node.end_mark.index]}: {scalar}{text[end:]}"
+
+    # Remove the entry: its lines or, in flow style, the entry and one adjacent comma.
     if not mapping.flow_style:
         return text[: start.index - start.column] + text[text.index("\n", end) + 1 :]
     if comma := re.match(r"\s*,\s*", text[end:]):

@@ -32,10 +32,16 @@ class FileChange:
 
     @classmethod
     def between(cls, path: str, old: str | None, new: str, *, template: str = "") -> FileChange:
-        """`old` is None for a new file, or the text of `template`."""
+        """Describe the change from `old` to `new`. For a new file, `old` is None, or else the text of its
+        `template`.
+        """
         before, after = (old or "").splitlines(keepends=True), new.splitlines(keepends=True)
         opcodes = difflib.SequenceMatcher(None, before, after, autojunk=False).get_opcodes()
-        hunks = tuple(Hunk(i, j, "".join(after[k:m])) for tag, i, j, k, m in opcodes if tag != "equal")
+        hunks = tuple(
+            Hunk(start, end, "".join(after[new_start:new_end]))
+            for tag, start, end, new_start, new_end in opcodes
+            if tag != "equal"
+        )
         source = template or ("/dev/null" if old is None else path)
         diff = difflib.unified_diff((old or "").splitlines(), new.splitlines(), source, path, n=0, lineterm="")
         return cls(
@@ -55,8 +61,9 @@ class FileChange:
         for hunk in re.split(r"(?m)^(?=@@ )", "\n".join(lines))[1:]:
             header, *rows = hunk.splitlines()
             hunks.append(re.sub(r"-(\S+) \+(\S+)", r"-\2 +\1", header, count=1))
-            hunks += [new + row[1:] for old, new in ("+-", "-+") for row in rows if row.startswith(old)]
-        return "\n".join([f"--- {target[4:]}", f"+++ {source[4:]}", *hunks])
+            hunks += [f"-{row[1:]}" for row in rows if row.startswith("+")]
+            hunks += [f"+{row[1:]}" for row in rows if row.startswith("-")]
+        return "\n".join([f"--- {target.removeprefix('+++ ')}", f"+++ {source.removeprefix('--- ')}", *hunks])
 
     def patched(self, old: str) -> str:
         lines = old.splitlines(keepends=True)

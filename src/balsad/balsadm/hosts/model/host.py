@@ -35,6 +35,7 @@ class MemberHost:
     """The user that runs it, by name or as `UID:GID`; empty for root, and if that is unknown."""
     stop: str = ""
     start: str = ""
+    """Shell commands: those of the cluster file, of a container runtime or of OpenRC."""
     is_certain: bool = False
     """Whether the host was inspected for what runs its etcd; otherwise the script detects that on the host."""
     source: str = ""
@@ -50,6 +51,7 @@ class MemberHost:
     dependents: tuple[str, ...] = ()
     """The units that stop with the member and were active when the host was inspected."""
     uses_sudo: bool = False
+    """Whether the ssh user is not root, and becomes root through sudo."""
     program_dir: str = DEFAULT_PROGRAM_DIR
     """The directory below which new releases are installed."""
     side_dir: str = ""
@@ -75,6 +77,9 @@ class MemberHost:
         return self.over_ssh(f"sudo {command}" if self.uses_sudo else command)
 
     def over_ssh(self, command: str, *, is_quoted: bool = False) -> str:
+        """Return the command that runs a shell command on the host. `is_quoted` quotes it even if it has no special
+        character.
+        """
         if not self.ssh:
             return command
         is_plain = not is_quoted and re.fullmatch(r"[\w@+=:,./ -]*", command)

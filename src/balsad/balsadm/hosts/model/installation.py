@@ -59,7 +59,7 @@ class Installation:
         try:
             if stored is not None:
                 source = stored.config_path
-                _ = stored.values
+                _ = stored.values  # raises if the config file is missing or invalid
                 return stored
         except PARSE_ERRORS:
             pass
@@ -96,7 +96,9 @@ class Installation:
         running, stored = self.running, self.next_start
         if running is None or stored is None or stored.settings is None:
             return []
-        names = {*stored.flags, *(running.flags if stored.settings.is_direct else ())}
+        names = set(stored.flags)
+        if stored.settings.is_direct:  # otherwise, a start script may have added the others
+            names.update(running.flags)
         # Only the kubelet knows the value of `$(POD_IP)`, and only systemd 219 that of `%H`.
         known = (name for name in names if {"$", "%"}.isdisjoint(stored.flags.get(name, "")))
         return sorted(name for name in known if stored.flags.get(name) != running.flags.get(name))

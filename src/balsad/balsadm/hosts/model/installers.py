@@ -1,4 +1,8 @@
-"""Recognition of the tool that installed a member, which decides who may change its files."""
+"""Recognizes the tool that installed a member, which decides who may change its files.
+
+k3s, RKE2, k0s and Talos rewrite etcd's files at each start. balsadm therefore refuses to change their members,
+and `refuse_owned` gives the distribution's own procedure instead. Words in capitals there are placeholders.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +39,8 @@ class Installer(StrEnum):
 
 
 class Task(StrEnum):
+    """What an operation would do to a member. Some values are the last part of a text ID."""
+
     RESTART = "restart"
     RENEW = "renew"
     RENEW_CA = "renew-ca"
@@ -219,21 +225,27 @@ def refuse_owned(
     names: ClusterNames | None = None,
     service: DistributionService | None = None,
 ) -> None:
-    """Raises Problem, with the installer's own procedure, if balsadm must leave the task to the installer."""
+    """Raise Problem, with the installer's own procedure, if balsadm must leave the task to the installer.
+
+    `address` is the member's host. `service` is the distribution's unit, if the host has shown it.
+    """
     if not installer.owns_files:
         return
     # k3s and RKE2 name a member after its node, with a random suffix.
     node = quote(re.sub("-[0-9a-f]{8}$", "", member) if installer in _JOIN_PORTS else address)
     service = service or DEFAULT_SERVICES.get(installer)
     facts = {"member": member, "installer": installer.value}
+
+    # The task takes one command, which is adapted to the host's unit and directory.
     if task in _COMMANDS[installer]:
         command = own_command(installer, task).replace("NODE", "NODE" if task is Task.ADD_MEMBER else node)
         if service is not None:
             command = re.sub(r"(systemctl \w+) \S+", lambda match: f"{match[1]} {quote(service.unit)}", command)
             command = command.replace(DEFAULT_SERVICES[installer].root, quote(service.root))
         raise Problem("installer-owns", code=REFUSED, command=command, **facts)
+
+    # It takes a procedure on several hosts, which begins on `first`. Any host can restore a snapshot.
     names = names or ClusterNames()
-    # Any host can restore a snapshot.
     first = address if task is Task.RESTORE else names.survivor
     others = [other for other in names.addresses if other != first] if first and names.addresses else ["OTHERS"]
     facts |= {
@@ -245,7 +257,7 @@ def refuse_owned(
         "file": SNAPSHOT_PATH,
         "export": names.export or f"balsadm restore BACKUP --to-file {SNAPSHOT_PATH}",
     }
-    if service is None:
+    if service is None:  # only Talos has no unit
         raise Problem(f"talos-{task}", code=REFUSED, **facts)
     facts |= {"host": address, "unit": quote(service.unit), "root": quote(service.root)}
     if installer is Installer.K0S:
@@ -254,8 +266,11 @@ def refuse_owned(
         facts |= {"name": quote(member), "peers": quote(f"{member}={names.peer_url or 'PEER-URL'}")}
         kind = task if task is Task.REPLACE_MEMBER else Task.RESTORE
         raise Problem(f"k0s-{kind}", code=REFUSED, **facts)
+
+    # k3s and RKE2 reset one server, which the others then join.
+    join_host = f"[{first}]" if ":" in first else first
     facts["config"] = service.config_file
-    facts["url"] = f"https://{f'[{first}]' if ':' in first else first or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
+    facts["url"] = f"https://{join_host or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
     # With S3 settings, the path would name an object in the bucket.
     source = (f"--cluster-reset-restore-path={SNAPSHOT_PATH}", "--etcd-s3=false") if task is Task.RESTORE else ()
     raise Problem(f"rancher-{task}", code=REFUSED, reset=service.with_flags("--cluster-reset", *source), **facts)

@@ -38,7 +38,7 @@ def intermediate_series(lowest: tuple[int, ...], highest: tuple[int, ...], wante
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
     version: str
-    """The etcd version, or only its series. For balsad, its level."""
+    """The etcd version, or only its series. For balsad, its *level*: the etcd release that it reports."""
     balsad: str = ""
     """balsad's own version; empty for etcd, "-" if it is unknown."""
     image: str = ""
@@ -59,7 +59,8 @@ def release_of_image(image: str) -> Release | None:
     match = _IMAGE.fullmatch(image)
     if match is None:
         return None
-    if "balsad" in match[1]:
-        return Release(version="", balsad=match[2], image=image)
-    version = re.match(r"v?(3\.\d+\.\d+)", match[2])
+    repository, tag, _digest = match.groups()
+    if "balsad" in repository:
+        return Release(version="", balsad=tag, image=image)
+    version = re.match(r"v?(3\.\d+\.\d+)", tag)
     return None if version is None else Release(version=version[1], image=image)

@@ -64,6 +64,5 @@ def _find_last(settings: MemberSettings, word: str, key: str) -> tuple[SettingPl
 def _files_in_order(settings: MemberSettings) -> Sequence[str]:
     """List the files with flags and variables. Each overrides those before it."""
     environment_files = [path for path in settings.environment_files if path in settings.files]
-    return [
-        path for path in settings.files if path not in (*environment_files, settings.config_path)
-    ] + environment_files
+    other_files = [path for path in settings.files if path not in (*environment_files, settings.config_path)]
+    return other_files + environment_files

@@ -41,7 +41,9 @@ def server_arguments(command: Sequence[str]) -> list[str] | None:
     if not words or not SERVER_NAME.fullmatch(os.path.basename(words[0])):
         return None
     # `etcd gateway` and `etcd grpc-proxy` have no data.
-    return None if words[1:] and not words[1].startswith("-") else words[1:]
+    arguments = words[1:]
+    has_subcommand = bool(arguments) and not arguments[0].startswith("-")
+    return None if has_subcommand else arguments
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +68,7 @@ class MemberSettings:
     from_wrapper: frozenset[str] = frozenset()
     """The settings that the running process has in addition, because the start script sets them."""
     is_packaged: Callable[[str], bool] = field(default=lambda path: False, compare=False)
+    """Whether a package update would overwrite a file. Such a file is never edited."""
     other_readers: Callable[[str], Sequence[str]] = field(default=lambda path: (), compare=False)
     """The other services that read a file. Such a file is never edited."""
 
@@ -96,7 +99,7 @@ class MemberSettings:
 
     @property
     def flags(self) -> dict[str, str]:
-        """The flags of a shell or a container runtime are not the server's."""
+        """The server's flags by name. Those of a shell or a container runtime are left out."""
         command = self.command
         arguments = server_arguments(command)
         if arguments is None:
@@ -105,7 +108,7 @@ class MemberSettings:
 
     @property
     def given(self) -> dict[str, str]:
-        """The flags and variables. etcd ignores an empty variable."""
+        """The settings from flags and variables, without those of the config file. etcd ignores an empty variable."""
         variables = {name: value for name, value in self.environ.items() if name.startswith(_PREFIX) and value}
         return {name[len(_PREFIX) :].lower().replace("_", "-"): value for name, value in variables.items()} | self.flags
 
@@ -128,7 +131,7 @@ class MemberSettings:
         except PARSE_ERRORS:
             return []
         names = (name for name, value in self.given.items() if name != "config-file" and values.get(name) != value)
-        return sorted(f"--{name}" if name in self.flags else _PREFIX + name.upper().replace("-", "_") for name in names)
+        return sorted(f"--{name}" if name in self.flags else variable_name(name) for name in names)
 
     def host_path(self, path: str) -> str:
         """The path on the host of a file that a setting names."""
@@ -155,7 +158,8 @@ class MemberSettings:
             edited = self
             for name, value in changes.items():
                 self._require_key(name, value)
-                if not self.config_path and {name, "config-file"} & self.from_wrapper:
+                is_set_by_script = not self.from_wrapper.isdisjoint((name, "config-file"))
+                if not self.config_path and is_set_by_script:
                     raise KeyError(name)
                 if edited.values.get(name) != value:
                     edited = edited._with_setting(name, value)
@@ -176,12 +180,14 @@ class MemberSettings:
             return list(wanted)
 
     def _is_exact(self, edited: Self, changes: Changes) -> bool:
+        """Whether an edit has made exactly these changes, and no other."""
         wanted = {name: value for name, value in {**self.values, **changes}.items() if value}
         actual = {name: value for name, value in edited.values.items() if value}
         # The `${VALUE}` of a replaced flag would stay behind, and etcd would not start.
         return actual == wanted and unit.positional(edited.command)[1:] == unit.positional(self.command)[1:]
 
     def _require_key(self, name: str, value: str | None) -> None:
+        """Refuse a setting for which the member's config file has no key."""
         if self.config_path and not config_file.has_key(name) and (value is not None or name not in self.values):
             raise Problem("setting-without-key", code=REFUSED, member=self.member, name=name, path=self.config_path)
 
@@ -195,9 +201,11 @@ class MemberSettings:
 
     @property
     def _prefers_variables(self) -> bool:
+        """Whether a new setting becomes a variable rather than a flag. It follows the style of `data-dir`."""
         return variable_name("data-dir") in self.environ
 
     def _with_setting(self, name: str, value: str | None) -> Self:
+        """Change a setting where it is stored: in the config file, as a flag or as a variable."""
         if path := self.config_path:
             return self._with_file(path, config_file.set_value(self.files[path], name, value))
         # etcd refuses to start if a setting is both a flag and a variable.
@@ -207,6 +215,7 @@ class MemberSettings:
         return edited if edited.flags.get(name, value) == value else edited._with_flag(name, value)
 
     def _with_variable(self, name: str, value: str | None) -> Self:
+        """Change a variable in the environment files or, if that is not enough, in the supervisor's own definition."""
         present = [path for path in self.environment_files if path in self.files]
         holders = [path for path in present if name in unit.variables(self.files[path])]
         if value is not None:
@@ -219,6 +228,7 @@ class MemberSettings:
         return edited if edited.environ.get(name) == value else edited._with_inline_variable(name, value)
 
     def _is_own(self, path: str) -> bool:
+        """Whether balsadm may edit a file: no package owns it, and no other service reads it."""
         return not self.is_packaged(path) and not self.other_readers(path)
 
     def _with_file(self, path: str, text: str) -> Self:

@@ -1,6 +1,10 @@
 """The syntax of systemd's reports, command lines and environment files. A test compares it with real systemd.
 
 Edits replace single words in the original text, so comments, line breaks and quoting elsewhere are preserved.
+
+A *specifier* is a placeholder such as `%i`. In `ExecStart=`, `$NAME` as a whole word expands to several
+arguments, and `${NAME}` to a part of one. The prefix `@` makes the second word argv[0], and `:` turns variables
+off.
 """
 
 from __future__ import annotations
@@ -14,9 +18,11 @@ from typing import Final
 
 # Comment lines may appear between continuation lines.
 _DIRECTIVE: Final = re.compile(r"^[ \t]*(\w+)[ \t]*=[ \t]*((?:.*\\\n(?:[ \t]*[#;].*\n)*)*.*)", re.MULTILINE)
+"""`NAME=VALUE` in a unit file."""
 _CONTINUATION: Final = re.compile(r"\\\n(?:[ \t]*[#;].*\n)*")
 _QUOTED: Final = r""""(?:\\[\s\S]|[^"\\])*"?|'(?:\\[\s\S]|[^'\\])*'?"""
 _WORD: Final = re.compile(rf"""{_CONTINUATION.pattern}|((?:{_QUOTED}|\\[^\n]|[^ \t\r\n"'\\])+)""")
+"""A line continuation, or in group 1 a word with its quotes and escapes."""
 _ESCAPE: Final = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|[0-3][0-7]{2}|.)")
 _ESCAPED: Final = dict(zip("abfnrtvs\\\"'", "\a\b\f\n\r\t\v \\\"'", strict=True))
 # In an environment file, quotes count only at the start of a value and directly after other quotes.
@@ -26,6 +32,7 @@ _LINE: Final = re.compile(
     rf"|(?P<name>[^\s][^=\r\n]*?)[ \t]*=(?P<quoted>(?:{_VALUE_QUOTED.pattern})*)[ \t]*"
     r"(?P<rest>(?:\\[\s\S]|[^\r\n])*)|[^\r\n]*)(?:\r\n|[\r\n]|\Z)"
 )
+"""One line of an environment file: a comment, an assignment (`name`, `quoted`, `rest`), or anything else."""
 PREFIXES: Final = "@-:+!"
 """The characters before a program that change how systemd runs it."""
 _PLAIN: Final = re.compile(r"[\w@+=:,./\[\]-]*")
@@ -81,6 +88,8 @@ def _unquote(word: str, unescape: Callable[[str], str]) -> str:
 
 
 def _unescape(text: str) -> str:
+    """Decode C escapes: single letters, and hexadecimal, Unicode and octal codes."""
+
     def character(match: re.Match[str]) -> str:
         code = match[1]
         if len(code) == 1:
@@ -132,12 +141,16 @@ def expand(command: str, environ: Mapping[str, str], specifiers: Mapping[str, st
     program = first.lstrip(PREFIXES)
     prefixes = first.removesuffix(program)
     arguments = [program]
-    for word in rest[1:] if "@" in prefixes else rest:
-        arguments += [word] if ":" in prefixes else _expand_word(word, environ)
+    if "@" in prefixes:  # the next word is argv[0]
+        rest = rest[1:]
+    expands_variables = ":" not in prefixes
+    for word in rest:
+        arguments += _expand_word(word, environ) if expands_variables else [word]
     return arguments
 
 
 def _expand_word(word: str, environ: Mapping[str, str]) -> list[str]:
+    """Replace the variables in one word: `$NAME` by any number of arguments, `${NAME}` by its value, `$$` by `$`."""
     if re.match(r"\$(?![{$])", word):
         return split_value(environ.get(word[1:], ""))
     return [re.sub(r"\$\{([^}:]*)\}|\$\$", lambda match: "$" if match[1] is None else environ.get(match[1], ""), word)]

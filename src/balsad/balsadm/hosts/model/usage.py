@@ -1,4 +1,7 @@
-"""What a member uses of its host. The guard stores these classes by their field names: rename none."""
+"""What a member uses of its host, as plain values. `hosts/usage.py` reads them. Sizes are in bytes.
+
+The guard stores these classes by their field names: rename none.
+"""
 
 from __future__ import annotations
 
@@ -36,15 +39,15 @@ class Volume:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostUsage:
     cores: int = 0
-    """On which the member may run."""
+    """The number of CPUs on which the member may run."""
     quota_cores: float = 0.0
     """The lowest CPU quota of its cgroup and those above it; 0 if there is none."""
     throttled: float = 0.0
     """The share of the time in which that quota was used up."""
     memory_limit: int = 0
-    """Of the cgroup that is nearest to its limit; 0 if there is none."""
+    """The limit of the cgroup that is nearest to its limit; 0 if there is none."""
     memory_used: int = 0
-    """By that cgroup, without the page cache."""
+    """The memory that this cgroup uses, without the page cache."""
     host_memory: int = 0
     host_available: int = 0
     has_cgroup: bool = True
@@ -53,6 +56,7 @@ class HostUsage:
     was_killed: bool = False
     """Whether it has recently been started again after it ran out of memory."""
     snapshot_index: int = 0
+    """The index of its newest Raft snapshot; 0 if it has none."""
     volumes: tuple[Volume, ...] = ()
 
 
@@ -65,4 +69,4 @@ class Socket:
     sent_bytes: int
     received_bytes: int
     packets: int
-    """Received, with data."""
+    """The number of received packets that had data."""

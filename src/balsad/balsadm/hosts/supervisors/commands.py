@@ -1,4 +1,8 @@
-"""Members that commands stop and start: those of the cluster file, of a container runtime, or of OpenRC."""
+"""Members that commands stop and start: those of the cluster file, of a container runtime, or of OpenRC.
+
+`CommandSupervisor` runs those commands. They hide the member's settings, so the other functions infer what they
+can from environment files, and from the text of the start command and its script.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,7 @@ _CONTROL: Final = load_script(__name__, "commands.sh")
 _OWN_STOP: Final = load_script(__name__, "commands_stop.sh")
 _OWN_START: Final = load_script(__name__, "commands_start.sh")
 _STARTS_SERVER: Final = re.compile(r"-(data-dir|config-file)[= ]|ETCD_DATA_DIR")
+"""Shows that a command starts the server itself, and does not ask a service manager."""
 _CHANGES_USER: Final = re.compile(
     r"(?<![\w.-])(su|sudo|doas|runuser|setpriv|gosu|su-exec|chpst|(s6-)?(setuidgid|applyuidgid)|setuser|chroot|capsh"
     r"|start-stop-daemon|supervise-daemon|daemon|daemonize|systemd-run|docker|podman|nerdctl|bwrap|unshare|nsenter"
@@ -38,6 +43,7 @@ _CHANGES_USER: Final = re.compile(
 )
 """Programs that may run the server as another user."""
 _CHANGES_ROOT: Final = re.compile(r"(?<![\w.-])(docker|podman|nerdctl|chroot|bwrap|nsenter)(?![\w./-])")
+"""Programs after which a path belongs to another root directory."""
 _PROGRAM: Final = re.compile(r"(?<!\S)(/[\w./+-]*/(?:etcd|balsad))[ \t]+[-\\]")
 _FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
 
@@ -45,7 +51,8 @@ _FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
 def read_services(probe: Probe, service: str) -> list[EtcdServer]:
     """The server of a host without a unit. An init script cannot be asked for its settings, so they are incomplete."""
     files = probe.sections["file"]
-    paths = [path for path in _ENVIRONMENT_FILES if re.search(r"(?m)^\s*(export\s+)?ETCD_", files.get(path, ""))][:1]
+    sets_variable = re.compile(r"(?m)^\s*(export\s+)?ETCD_")
+    paths = [path for path in _ENVIRONMENT_FILES if sets_variable.search(files.get(path, ""))][:1]
     texts = {path: re.sub(r"(?m)^\s*export\s+", "", files[path]) for path in paths}
     settings = MemberSettings(arguments=("init",), environment_files=tuple(paths), files=texts)
     server = replace(describe_server(settings, source="".join(paths) or service), settings=None)
@@ -62,7 +69,8 @@ def read_start_command(host: MemberHost) -> EtcdServer | None:
     pairs = set(_FLAG.findall(_start_text(host)))
     flags = dict(pairs)
     is_literal = all("$" not in value and (name.endswith("-urls") or value.startswith("/")) for name, value in pairs)
-    if len(flags) < len(pairs) or not is_literal or "initial-advertise-peer-urls" not in flags:
+    has_conflicting_values = len(flags) < len(pairs)
+    if has_conflicting_values or not is_literal or "initial-advertise-peer-urls" not in flags:
         return None
     arguments = ("etcd", f"--name={host.name}", *(f"--{name}={value}" for name, value in flags.items()))
     server = describe_server(MemberSettings(arguments=arguments), source=host.start)
@@ -103,7 +111,8 @@ class CommandSupervisor(ShellSupervisor):
 
     def functions(self) -> Script:
         host = self.host
-        return (Script() if host.stop and host.start else self._detected.functions()) + own_functions(host)
+        detected = Script() if host.stop and host.start else self._detected.functions()
+        return detected + own_functions(host)
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         """The output of the last start command, which includes that of a server that it left in the background."""
@@ -147,6 +156,9 @@ class CommandSupervisor(ShellSupervisor):
         return read_start_command(self.host)
 
     def data_user(self, member: Installation, survey: HostSurvey) -> str:
+        """Return the user of the member's process, else that of its unit, else the ssh user or the last recorded
+        one.
+        """
         if not self.host.start:
             return super().data_user(member, survey)
         if member.running is not None and member.running.user:
@@ -156,10 +168,14 @@ class CommandSupervisor(ShellSupervisor):
         if _is_defined(member):
             return super().data_user(member, survey)
         recorded = recorded_owner(self.host)
-        return survey.sudo_user if (survey.sudo_user or recorded) and self._keeps_user(member) else recorded
+        if (survey.sudo_user or recorded) and self._keeps_user(member):
+            return survey.sudo_user
+        return recorded
 
     def _keeps_user(self, member: Installation) -> bool:
-        """A start command runs as the ssh user. So does the server, if the command itself starts it."""
+        """Whether the server runs as the ssh user: the start command starts it directly, and does not change the
+        user.
+        """
         if not self.host.start or _is_defined(member):
             return super()._keeps_user(member)
         text = re.sub(r"(?m)^\s*#.*", "", _start_text(self.host))
@@ -181,7 +197,8 @@ def _is_defined(member: Installation) -> bool:
 def _start_text(host: MemberHost) -> str:
     """The start command, and the scripts that it names."""
     scripts = [word for word in host.start.split() if word.startswith("/")]
-    return host.start + "\n" + (machine_of(host).run(_QUESTIONS.call("print_scripts", *scripts)) if scripts else "")
+    texts = machine_of(host).run(_QUESTIONS.call("print_scripts", *scripts)) if scripts else ""
+    return f"{host.start}\n{texts}"
 
 
 def own_functions(host: MemberHost) -> Script:
@@ -190,4 +207,6 @@ def own_functions(host: MemberHost) -> Script:
         return Script()
     log_name = f"start-{sha256(os.fsencode(host.data_dir or host.name)).hexdigest()[:12]}.log"
     script = assign(stop_command=host.stop, start_command=host.start, log_name=log_name) + _CONTROL
-    return script + (_OWN_STOP if host.stop else Script()) + (_OWN_START if host.start else Script())
+    stop = _OWN_STOP if host.stop else Script()
+    start = _OWN_START if host.start else Script()
+    return script + stop + start

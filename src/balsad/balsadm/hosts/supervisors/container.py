@@ -1,4 +1,8 @@
-"""Containers of docker and podman, as their runtimes describe them: running ones and stopped ones."""
+"""Members in containers of docker and podman, whether they run or are stopped.
+
+`read_containers` asks the runtimes for their containers, and describes those that run a server and keep its data
+on the host. `ContainerSupervisor` controls one that no systemd unit runs.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +26,12 @@ from balsad.balsadm.hosts.transport.script import load_script
 
 RUNTIMES: Final = ("docker", "podman")
 _MANAGED: Final = ("io.kubernetes.", "com.docker.swarm.")
-"""Labels of containers that another user would start again."""
+"""Labels of containers that Kubernetes or Swarm would start again."""
 _SERVER_ENVIRONMENT: Final = {"ETCD_DATA_DIR", "ETCD_ADVERTISE_CLIENT_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS"}
 """Variables that only a server has, where a script starts it."""
 _LONG_OPTIONS: Final = {"-v": "--volume", "-e": "--env", "-u": "--user"}
 _SWITCH: Final = re.compile(r"-[dit]+|--(rm|detach|init|interactive|tty|privileged|read-only|replace)")
+"""The options of `docker run` that take no value."""
 _BITNAMI: Final = "/bitnami/etcd/data"
 """The data dir in Bitnami's image, unless the environment names another."""
 _LIVENESS_BY_STATUS: Final = {"restarting": Liveness.CRASH_LOOP, "exited": Liveness.EXITED, "dead": Liveness.EXITED}
@@ -109,6 +114,7 @@ class Container:
     is_stopped: bool
     """Whether an operator stopped it; else it runs, or failed."""
     hides_user: bool = False
+    """Whether its user on the host is unknown."""
 
 
 def containers_in(output: str) -> list[Container]:
@@ -152,12 +158,14 @@ def read_containers(probe: Probe, units: Sequence[EtcdServer], *, uses_sudo: boo
         containers = [
             replace(item, user="", hides_user=True) if item.runtime == "podman" else item for item in containers
         ]
-        of_root = containers_in(probe.machine.run(_SCRIPT.call("describe_containers", *RUNTIMES)))
-        containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in of_root), *containers]
+        root_containers = containers_in(probe.machine.run(_SCRIPT.call("describe_containers", *RUNTIMES)))
+        containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in root_containers), *containers]
     unique = list({container.id: container for container in containers}.values())
     # With --rm, a stopped member has no container that could be asked.
-    idle = [unit for unit in units if not any(_runs(unit, container, probe) for container in unique)]
-    unique += [container for unit in idle if (container := container_of_unit(probe, unit)) is not None]
+    units_without_container = [unit for unit in units if not any(_runs(unit, container, probe) for container in unique)]
+    unique += [
+        container for unit in units_without_container if (container := container_of_unit(probe, unit)) is not None
+    ]
     return [server for container in unique if (server := describe_container(probe, container, units)) is not None]
 
 
@@ -169,22 +177,24 @@ def container_of_unit(probe: Probe, unit: EtcdServer) -> Container | None:
     options: dict[str, list[str]] = defaultdict(list)
     while len(words) > 1 and words[0].startswith("-"):
         name, equals, value = words.pop(0).partition("=")
-        has_next = not equals and not _SWITCH.fullmatch(name) and not words[0].startswith("-")
-        options[_LONG_OPTIONS.get(name, name)].append(words.pop(0) if has_next else value)
-    if not words or options.keys() & {"--mount", "--volumes-from", "--tmpfs"}:
+        takes_next_word = not equals and not _SWITCH.fullmatch(name) and not words[0].startswith("-")
+        options[_LONG_OPTIONS.get(name, name)].append(words.pop(0) if takes_next_word else value)
+    has_unparsed_mounts = bool(options.keys() & {"--mount", "--volumes-from", "--tmpfs"})
+    if not words or has_unparsed_mounts:
         return None
     lines = [line.lstrip() for text in probe.read(*options["--env-file"]).values() for line in text.splitlines()]
-    volumes = [volume.split(":") for volume in options["--volume"] if ":" in volume]
+    volumes = [volume.split(":") for volume in options["--volume"] if ":" in volume]  # SOURCE:TARGET[:OPTIONS]
+    image, *arguments = words
     return Container(
         runtime=runtime,
         id="",
         name="".join(options["--name"][-1:]) or unit.unit,
-        command=(*options["--entrypoint"], *words[1:]) or ("-",),
+        command=(*options["--entrypoint"], *arguments) or ("-",),
         environ=dict(line.split("=", 1) for line in (*lines, *options["--env"]) if "=" in line),
         directory="/",
-        image=words[0],
+        image=image,
         user=_numeric_user("".join(options["--user"][-1:])),
-        mounts={volume[1].rstrip("/"): volume[0] for volume in volumes},
+        mounts={target.rstrip("/"): source for source, target, *_ in volumes},
         unit=unit.unit,
         is_temporary=True,
         is_stopped=unit.is_stopped,
@@ -192,13 +202,17 @@ def container_of_unit(probe: Probe, unit: EtcdServer) -> Container | None:
 
 
 def _numeric_user(user: str) -> str:
+    """Normalize a numeric user to `UID:GID`; empty for a name."""
     if not user.replace(":", "").isdecimal():
         return ""
     return user if ":" in user else f"{user}:0"
 
 
 def describe_container(probe: Probe, container: Container, units: Sequence[EtcdServer]) -> EtcdServer | None:
-    """None for another program, and for a server whose data ends with its container."""
+    """Describe the server in a container, with the unit or the commands that control it.
+
+    Returns None for another program, and for a server whose data ends with its container.
+    """
     settings = MemberSettings(
         arguments=container.command,
         environment=container.environ,
@@ -213,7 +227,9 @@ def describe_container(probe: Probe, container: Container, units: Sequence[EtcdS
         settings, source=f"container {container.name}", user=container.user, hides_user=container.hides_user
     )
     volumes = tuple(f"{source.rstrip('/')}/" for source in container.mounts.values())
-    if not all(f"{path}/".startswith(volumes) for path in (server.data_dir, server.wal_dir or server.data_dir)):
+    directories = (server.data_dir, server.wal_dir or server.data_dir)
+    is_data_on_host = all(f"{path}/".startswith(volumes) for path in directories)
+    if not is_data_on_host:
         return None
     server = replace(server, container=container.name, container_id=container.id, is_stopped=container.is_stopped)
     if unit := next((unit for unit in units if _runs(unit, container, probe)), None):

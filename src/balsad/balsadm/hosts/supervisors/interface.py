@@ -94,7 +94,7 @@ class MemberState:
     last_exit: str = ""
     """The exit code or signal of its last run, if that has failed."""
     exit_message_id: str = ""
-    """The explanation that this has, as if the log had said it."""
+    """The ID of the known log message that explains that exit, such as `out-of-memory`; empty if none does."""
     start_fault: StartFault | None = None
     has_exited_with_error: bool = False
     """Whether the last run is known to have given up by itself, and not because of a signal."""
@@ -257,15 +257,15 @@ class Supervisor(ABC):
         return ""
 
     def background_start_command(self) -> str:
-        """The same, without waiting for a quorum."""
+        """Like `start_command`, but the command does not wait for a quorum."""
         return self.start_command()
 
     def restart_command(self) -> str:
-        """The same for a member that runs."""
+        """Like `start_command`, to restart a member that runs."""
         return ""
 
     def stop_command(self) -> str:
-        """The same for a stop."""
+        """Like `start_command`, to stop the member."""
         return ""
 
     def enable_command(self) -> str:
@@ -426,7 +426,8 @@ class Supervisor(ABC):
         processes = self._processes()
         by_address = [server for server in processes if server.has_address(host.peer_urls)]
         by_data = [server for server in processes if server.data_dir == host.data_dir]
-        return next(iter([server for server in by_address if server in by_data] or by_data or by_address), None)
+        by_both = [server for server in by_address if server in by_data]
+        return next(iter(by_both or by_data or by_address), None)
 
     def _processes(self) -> list[EtcdServer]:
         return [server for server in self._survey(self.host, False).servers if server.pid]

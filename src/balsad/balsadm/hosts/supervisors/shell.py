@@ -58,17 +58,20 @@ class ShellSupervisor(Supervisor):
         return machine_of(self.host)
 
     def _processes(self) -> list[EtcdServer]:
-        """A full survey is needed only to translate the paths of containers."""
+        """List the member's process, or else all on the host. A full survey is made only to translate a container's
+        paths.
+        """
         probe = Probe(machine_of(self.host)).ask(process_questions())
         processes = list(read_processes(probe))
         servers = [process.describe(probe, {}) for process in processes]
-        if len(own := [server for server in servers if server.has_address(self.host.peer_urls)]) == 1:
-            return own
+        if len(by_address := [server for server in servers if server.has_address(self.host.peer_urls)]) == 1:
+            return by_address
         if any(process.container_id for process in processes):
             return [server for server in self._survey(self.host, not self.host.manifest).servers if server.pid]
         return servers
 
     def _call(self, function: str, timeout_s: float = STOP_WAIT_S, process: EtcdServer | None = None) -> None:
+        """Run one of the shell functions on the host. `process` is the member's, whose exit a stop awaits."""
         wait_s = max(1, math.ceil(timeout_s))
         script = placement.variables(self.host) + placement.DATA_LOCK + CONTROL + self.functions()
         command = script.call(function, wait_s=wait_s, pid=process.pid if process else "")

@@ -1,4 +1,8 @@
-"""The command that logins belong to: its output, its terminal, and what must end with it. One for each process."""
+"""`ATTENDANCE`: the state that all ssh logins of the running command share.
+
+It lets only one thread at a time prompt on the terminal, prints the logins' notes, records which hosts have
+refused access, and closes the connections when the command ends.
+"""
 
 from __future__ import annotations
 
@@ -43,9 +47,11 @@ class Attendance:
         self._terminal = threading.Lock()
         self._prompted_s = 0.0
         self._prompting_since = 0.0
+        """When the present prompt began; 0 while there is none."""
 
     @contextmanager
     def of_command(self, output: Terminal) -> Iterator[None]:
+        """Attach a command's output for the block, and run the cleanups at its end."""
         self.output, self.is_interrupted = output, False
         try:
             yield
@@ -77,14 +83,14 @@ class Attendance:
         self._cleanups.close()
 
     def note(self, text_id: str, /, **facts: object) -> None:
-        """Each sentence is printed once, and not in the middle of a prompt."""
+        """Print a message, unless it was printed before. It waits for the end of a prompt."""
         if (output := self.output) is not None and (text := output.text(text_id, **facts)) not in self._noted:
             self._noted.add(text)
             with self._terminal:
                 output.log(text)
 
     def note_refusals(self) -> None:
-        """For a command that has not got as far as the members, whose findings would say it."""
+        """Print which hosts have refused access. It is for a command that ends before its findings could say so."""
         for host, (reason, refusal) in list(self.refusals.items()):
             if refusal.needs_terminal and self.output is not None:
                 reason = self.output.text("access.needs-terminal", reason=reason)
@@ -92,7 +98,10 @@ class Attendance:
 
     @property
     def may_prompt(self) -> bool:
-        """A background job has a terminal too, but is stopped when it reads that."""
+        """Whether prompts are allowed, and this process is in the foreground of a terminal.
+
+        A background job has a terminal too, but is stopped when it reads that.
+        """
         if self.output is None or self.batch_options:
             return False
         for descriptor in (0, 2):
@@ -114,11 +123,11 @@ class Attendance:
                 self._prompting_since = 0.0
 
     def clock(self) -> float:
-        """For deadlines: it stands still while the operator is asked."""
+        """A monotonic time for deadlines, which stands still during a prompt."""
         return (self._prompting_since or time.monotonic()) - self._prompted_s
 
     def read_password(self, text_id: str, /, **facts: object) -> str:
-        """Within `prompting`. Empty if the operator gives none."""
+        """Ask for a password, inside `prompting`. Returns an empty string if the operator gives none."""
         import termios
         from getpass import getpass
 

@@ -57,7 +57,9 @@ class Interrupted(Exception):
 
     def __init__(self, *, is_late: bool) -> None:
         self.is_late = is_late
+        """True after a timeout, and False if the connection has closed."""
         self.has_begun = False
+        """Whether the first boundary has arrived."""
         self.code = 0
         """The exit code of the local program, such as ssh."""
         self.output = self.errors = ""
@@ -65,7 +67,7 @@ class Interrupted(Exception):
 
 
 class Connection:
-    """The shell ends with its input, and so with this process."""
+    """One shell, which runs one request at a time. It ends with its input, and so with this process."""
 
     def __init__(self, command: Sequence[str], *, linger_s: int = 0, launch: Mapping[str, Any] | None = None) -> None:
         """`linger_s`: how long the shell stays after a call with input, for a program that could lose its last output.
@@ -130,6 +132,7 @@ class Connection:
         self._log.close()
 
     def _end(self, *, is_expected: bool) -> None:
+        """End the local program. If its exit `is_expected`, it gets a moment before it is killed."""
         self._input.close()
         if is_expected:
             with suppress(subprocess.TimeoutExpired):  # a process on the host keeps the connection open
@@ -173,7 +176,10 @@ class ConnectionPool:
 
 
 class _Exchange:
-    """Writes to a shell while it waits for the shell's output, so that neither side blocks the other."""
+    """Writes to a shell while it waits for the shell's output, so that neither side blocks the other.
+
+    A *part* is the output between two boundaries. `pending` holds what was received and not yet consumed.
+    """
 
     def __init__(self, shell_input: IO[bytes], shell_output: IO[bytes], request: Request, boundary: bytes) -> None:
         self._input, self._output = shell_input, shell_output.fileno()
@@ -209,7 +215,9 @@ class _Exchange:
         self._drop(end + len(self._boundary))
 
     def read_into(self, buffer: Any) -> int:
-        """0 at the boundary, which `skip_part` passes."""
+        """Copy the next bytes of the present part, and return their number: 0 at the boundary, which `skip_part`
+        passes.
+        """
         while (end := self._find_boundary()) < 0 and len(self.pending) <= len(self._boundary):
             self._receive()
         size = min(len(buffer), end if end >= 0 else len(self.pending) - len(self._boundary))
@@ -228,7 +236,7 @@ class _Exchange:
         self._searched = max(0, self._searched - size)
 
     def _receive(self) -> None:
-        """Raises Interrupted."""
+        """Wait for more output, and send input meanwhile. Raises Interrupted at the timeout, or if the shell ends."""
         while True:
             self._take_block()
             with selectors.PollSelector() as selector:
@@ -255,6 +263,7 @@ class _Exchange:
                 self._blocks, self._unsent = None, memoryview(b"")
 
     def _take_block(self) -> None:
+        """Load the next block of input, once the previous one is sent."""
         while self._blocks is not None and not self._unsent:
             try:
                 block = next(self._blocks, None)
@@ -282,6 +291,7 @@ class _Part(io.RawIOBase):
 
 
 def _one_line(script: str) -> bytes:
+    """Encode a script as a single line, so that the shell runs either all of it or nothing."""
     if "\0" in script:
         raise ValueError("embedded null byte")
     escaped = shlex.quote(script.replace("\\", "\\\\").replace("\n", "\\n"))

@@ -60,11 +60,12 @@ class HostUnreachable(Problem):
         return self.refusal is None or self.refusal.has_changed_key or is_closed
 
     def as_refusal(self) -> Problem:
-        """In place of a problem that offers to declare the host lost, unless it `may_be_lost`."""
+        """Return the problem of a refused login. It replaces one that would offer to declare the host lost."""
         assert self.refusal is not None
         return Problem("login-refused", code=REFUSED, **self.facts).suggest(self.refusal.test)
 
     def refused(self, refusal: Refusal | None) -> Self:
+        """Set `refusal`, and return this problem."""
         self.refusal = refusal
         return self
 
@@ -170,6 +171,8 @@ def describe_failure(code: int, output: str, errors: str) -> str:
     lines: list[str] = []
     for stream in (output, errors):
         # tar's last line names no cause.
-        own = [line for line in stream.splitlines() if line.strip() and not line.startswith("tar: Exiting with")]
-        lines += (line.strip()[:_REASON_LINE_CHARACTERS] for line in own[-_REASON_LINES:])
+        informative = [
+            line for line in stream.splitlines() if line.strip() and not line.startswith("tar: Exiting with")
+        ]
+        lines += (line.strip()[:_REASON_LINE_CHARACTERS] for line in informative[-_REASON_LINES:])
     return "; ".join(dict.fromkeys(lines)) or f"exit code {code}"

@@ -5,6 +5,9 @@
     3. If the host's sudo wants a password: balsadm asks, and keeps it in memory.
 
 A host that has refused the operator's answers is not asked again. The checking of host keys is left to ssh.
+
+A *master* is the shared connection of a login. A *destination* is a host with the local account and the ssh alias
+through which it is tried.
 """
 
 from __future__ import annotations
@@ -34,8 +37,12 @@ LOGIN_S: Final = 60.0
 _PROMPT_S: Final = 600.0
 _SUDO_ATTEMPTS: Final = 3
 _JUMPS_MAX: Final = 8
+_RANK_MAY_BE_LOST: Final = 0
+_RANK_RESPONDED: Final = 1
+_RANK_CHANGED_KEY: Final = 2
 _CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
 _WRONG_ANSWER: Final = re.compile(r"password|keyboard-interactive|Host key verification failed|no response|Too many")
+"""Failures in which a prompt was, or would have been, involved."""
 _NOT_LOST: Final = re.compile(
     r"(?i)permission denied|host key|connection refused|authentication|password|sudo|unable to negotiate|prohibited"
     r"|bad (owner|configuration)|connection (closed|reset) by (?!UNKNOWN|remote host|peer)"
@@ -70,13 +77,17 @@ class SudoError(LoginError):
 
 @dataclass(slots=True)
 class HostLogin:
+    """The state of the login to one destination."""
+
     master: Master | None = None
     failure: LoginError | None = None
     """Set once the operator's answers were refused."""
     is_checked: bool = False
+    """Whether its shell and its sudo have been tested."""
     sudo_prompts: bool = False
+    """Whether its sudo needs a password."""
     wants_password: bool = False
-    """Until the operator has answered."""
+    """Whether the operator has yet to be asked for that password."""
     sudo_error: str = ""
     """Why sudo does not make the ssh user root."""
     sudo_password: str = field(default="", repr=False)
@@ -105,13 +116,19 @@ class Logins:
             return False
 
     def master(self, address: str, timeout_s: float = LOGIN_S) -> Master | None:
-        """None for an ssh that cannot share connections. Raises LoginError, Interrupted, OSError."""
+        """Log in to a host unless that is done, and return the shared connection. Raises LoginError, Interrupted,
+        OSError.
+
+        Returns None for an ssh that cannot share connections.
+        """
         with self._address_locks[address]:
             known = self._by_address.get(address)
             if not (candidates := [known] if known else self._resolve(address)):
                 return None
-            own = min(candidates, key=lambda candidate: candidate.account.entry is None)
-            TYPED_LOGINS.setdefault(address, TypedLogin((*_typed_ssh(own), own.name)))  # in case the login fails
+            operators_login = min(candidates, key=lambda candidate: candidate.account.entry is None)
+            TYPED_LOGINS.setdefault(
+                address, TypedLogin((*_typed_ssh(operators_login), operators_login.name))
+            )  # in case the login fails
             master = self._first_accepted(candidates, min(timeout_s, LOGIN_S))
             self._by_address[address] = destination = master.destination
             sudo_prompts = self._logins.setdefault(destination, HostLogin()).sudo_prompts
@@ -122,6 +139,9 @@ class Logins:
         return master
 
     def _resolve(self, address: str) -> list[SshDestination]:
+        """List the destinations to try for an address, those of an account that has already logged in somewhere
+        first.
+        """
         key = address, os.environ.get("PATH", "")  # which selects the ssh
         if key not in self._candidates:
             ATTENDANCE.at_end(self._forget)
@@ -130,7 +150,11 @@ class Logins:
         return sorted(self._candidates[key], key=lambda destination: destination.account not in working)
 
     def _destinations(self, account: Account, address: str) -> list[SshDestination]:
-        """Behind another jump host, a private address is another machine. So an alias must fit the earlier logins."""
+        """List one account's destinations for an address: its alias in ~/.ssh/config, if one fits, and the address
+        itself.
+
+        Behind another jump host, a private address is another machine. So an alias must fit the earlier logins.
+        """
         if (plain := resolve(account, address)) is None:
             return []
         proxies = {destination.proxy for destination in list(self._by_address.values())}
@@ -151,6 +175,9 @@ class Logins:
         self._trials = TrialLogins()
 
     def _first_accepted(self, candidates: list[SshDestination], timeout_s: float) -> Master:
+        """Try all candidates without a prompt, and then with one. Raises the most informative failure if none is
+        accepted.
+        """
         failures: dict[SshDestination, LoginError | Interrupted] = {}
         unreachable = set()
         for destination in candidates:
@@ -160,12 +187,14 @@ class Logins:
                 return self._with_shell(destination, timeout_s, may_prompt=False)
             except (LoginError, Interrupted) as error:
                 failures[destination] = error
-                if _rank(error) == 0:
+                if _rank(error) == _RANK_MAY_BE_LOST:
                     unreachable.add(destination.route)
+
         # The operator knows the answers for their own user, and can repeat its login.
         ordered = sorted(failures, key=lambda destination: destination.account.entry is None)
         has_changed_key = any(_CHANGED_KEY.search(_reason(error)) for error in failures.values())
-        for destination in ordered if _may_ask() and not has_changed_key else ():
+        to_prompt_for = ordered if _may_ask() and not has_changed_key else []
+        for destination in to_prompt_for:
             if NEEDS_INPUT.search(_reason(failures[destination])):
                 try:
                     return self._with_shell(destination, timeout_s, may_prompt=True)
@@ -176,7 +205,10 @@ class Logins:
         raise max((failures[destination] for destination in ordered), key=_rank)
 
     def _with_shell(self, destination: SshDestination, timeout_s: float, *, may_prompt: bool) -> Master:
-        """Cloud images accept root's key, and then only print which user to log in as."""
+        """Connect, and test once that the login starts a shell, and whether sudo wants a password.
+
+        Cloud images accept root's key, and then only print which user to log in as.
+        """
         master = self._connect(destination, timeout_s, may_prompt, _JUMPS_MAX)
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
@@ -188,6 +220,9 @@ class Logins:
         return master
 
     def _connect(self, destination: SshDestination, timeout_s: float, may_prompt: bool, jumps: int) -> Master:
+        """Return the open master of a destination, or open it: first that of its jump host, through at most `jumps`
+        hops.
+        """
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
             if login.failure is not None:
@@ -213,12 +248,15 @@ class Logins:
                     master.open(options, _PROMPT_S if may_prompt else timeout_s, may_prompt=may_prompt)
                 except LoginError as error:
                     master.close()
-                    login.failure = error if may_prompt and _rank(error) else None
+                    login.failure = error if may_prompt and _rank(error) > _RANK_MAY_BE_LOST else None
                     raise
             return master
 
     def _authorize_sudo(self, master: Master) -> None:
-        """Without a password, commands run as the ssh user, who may own the member."""
+        """Ask the operator for the host's sudo password, if it needs one. Raises SudoError if sudo rejects it.
+
+        Without a password, commands run as the ssh user, who may own the member.
+        """
         destination = master.destination
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
@@ -260,13 +298,17 @@ def _reason(error: LoginError | Interrupted) -> str:
 
 
 def _rank(error: LoginError | Interrupted) -> int:
-    """How much a failure says about the host; 0 if that may be lost."""
-    if isinstance(error, Interrupted) or (refusal := refusal_of(error)) is None:
-        return int(isinstance(error, Interrupted))
-    return 2 if refusal.has_changed_key else 1
+    """Rate how much a failure says about the host."""
+    if isinstance(error, Interrupted):
+        return _RANK_RESPONDED
+    refusal = refusal_of(error)
+    if refusal is None:
+        return _RANK_MAY_BE_LOST
+    return _RANK_CHANGED_KEY if refusal.has_changed_key else _RANK_RESPONDED
 
 
 def _typed_sudo(destination: SshDestination) -> list[str]:
+    """Return the prefix that the operator needs to repeat a login that balsadm has made as root under sudo."""
     return ["sudo"] if destination.account != accounts()[-1] else []
 
 
@@ -275,7 +317,9 @@ def _typed_ssh(destination: SshDestination) -> list[str]:
 
 
 def refusal_of(error: LoginError) -> Refusal | None:
-    """None if the host has not responded. The test is for the shell of the operator who has typed this command."""
+    """Describe a failed login as a refusal, with a test for the operator's own shell. None if the host has not
+    responded.
+    """
     destination = error.destination
     sudo, ssh = _typed_sudo(destination), _typed_ssh(destination)
     if isinstance(error, SudoError):
@@ -292,7 +336,7 @@ def refusal_of(error: LoginError) -> Refusal | None:
 
 
 def refusal_in(address: str, reason: str) -> Refusal | None:
-    """For an ssh that cannot share connections, or a connection that has broken."""
+    """Like `refusal_of`, from the error text of an ssh that cannot share connections, or of a broken connection."""
     test = ssh_command(address, "true")
     if _CHANGED_KEY.search(reason):
         removal = command_line("ssh-keygen", "-R", SshAddress.parse(address).host)
@@ -301,12 +345,12 @@ def refusal_in(address: str, reason: str) -> Refusal | None:
 
 
 def sudo_error(address: str) -> str:
-    """Empty unless sudo is known to fail on the host."""
+    """Return why sudo fails on the host; empty unless that is known."""
     return login.sudo_error if (login := LOGINS.known(address)) else ""
 
 
 def sudo_refusal(address: str) -> Refusal:
-    """For a host on which the ssh user has not become root."""
+    """Describe the refusal of a host on which the ssh user has not become root."""
     login = LOGINS.known(address)
     test = ssh_command(address, "sudo", "-n", "sh", "-c", ":")
     return Refusal(test, needs_terminal=login is not None and login.wants_password)

@@ -1,4 +1,7 @@
-"""`Machine`: runs scripts on a host."""
+"""`Machine`: runs scripts on a host, whether that is this machine, a pod or a host behind ssh.
+
+`on_all` calls several hosts in parallel, and `visiting` gives all calls in a block one deadline.
+"""
 
 from __future__ import annotations
 
@@ -101,6 +104,7 @@ class Machine:
     as_root: bool = True
     """False runs commands as the ssh user, with that user's umask."""
     needs_data: bool = True
+    """Whether its scripts use the member's data dir, which a helper pod must then mount."""
 
     def without_data(self) -> Machine:
         """For scripts that do not use the member's data dir. They never raise FilesInUse."""
@@ -117,9 +121,8 @@ class Machine:
 
     @property
     def _transport(self) -> Transport:
-        return next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(
-            self.ssh, self.member, needs_data=self.needs_data
-        )
+        transport_class = next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))
+        return transport_class(self.ssh, self.member, needs_data=self.needs_data)
 
     def run(
         self,
@@ -145,7 +148,8 @@ class Machine:
             raise HostSkipped(self.place, self.member, "ssh is not used")
         if failure := visit.failures.get(self.ssh):
             raise type(failure)(self.place, self.member, str(failure.facts["reason"])).refused(failure.refusal)
-        limit_s = max(round(visit.deadline - ATTENDANCE.clock()), _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S)
+        least_s = _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S  # granted even after the deadline
+        limit_s = max(round(visit.deadline - ATTENDANCE.clock()), least_s)
         try:
             return self._call(command, send, consume, min(timeout_s, limit_s))
         except HostUnreachable as problem:
@@ -225,7 +229,9 @@ def machine_of(host: MemberHost) -> Machine:
 
 
 def on_all(hosts: Sequence[T], action: Callable[[T], R]) -> list[R]:
-    """On all hosts at the same time. Raises the first Problem, once all have ended."""
+    """Call `action` for all hosts at the same time, and return the results. Raises the first error, once all have
+    ended.
+    """
     with ThreadPoolExecutor(max(1, len(hosts))) as pool:
         futures = [pool.submit(copy_context().run, action, host) for host in hosts]
     return [future.result() for future in futures]

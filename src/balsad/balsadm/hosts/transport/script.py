@@ -22,11 +22,12 @@ class Script:
 
 
 def assign(**variables: object) -> Script:
+    """Return a script that sets these shell variables."""
     return Script("\n".join(f"{name}={shlex.quote(str(value))}" for name, value in variables.items()))
 
 
 def load_script(module: str, name: str) -> Script:
-    """`module` is the caller's `__name__`."""
+    """Load a file from the directory `scripts` beside `module`, which is the caller's `__name__`."""
     content = pkgutil.get_data(module, f"scripts/{name}")
     assert content is not None
     return Script(re.sub(r"(?m)^ *# shellcheck .*\n", "", content.decode()))

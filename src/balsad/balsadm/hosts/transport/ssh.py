@@ -66,7 +66,10 @@ class SshTransport(Transport):
         return bool(address)
 
     def log_in(self) -> Master | None:
-        """None for an ssh that cannot share connections, so that each call logs in."""
+        """Log in, record any refusal, and return the shared connection. Raises Problem.
+
+        Returns None for an ssh that cannot share connections, so that each call logs in.
+        """
         try:
             self._master = LOGINS.master(self.address, self._login_s)
         except LoginError as error:
@@ -86,6 +89,7 @@ class SshTransport(Transport):
         return self._master
 
     def _noted(self, problem: HostUnreachable) -> HostUnreachable:
+        """Record the problem's refusal, if it has one, for the command's report."""
         if problem.refusal is not None:
             ATTENDANCE.refusals[self.place] = str(problem.facts["reason"]).rstrip("."), problem.refusal
         return problem
@@ -95,7 +99,9 @@ class SshTransport(Transport):
         options = ["-T", *login_options(), KEEPALIVE]
         if (master := self.log_in()) is not None:
             return [*master.client(*options), "sh"]
-        return ["ssh", *options, *([] if ATTENDANCE.may_prompt else ["-oBatchMode=yes"]), "--", self.address, "sh"]
+        if not ATTENDANCE.may_prompt:
+            options.append("-oBatchMode=yes")
+        return ["ssh", *options, "--", self.address, "sh"]
 
     def launch(self) -> dict[str, Any]:
         """Like a local script, a call stays in the process group that Ctrl+C ends."""
@@ -129,7 +135,8 @@ class SshTransport(Transport):
 
     def interruption(self, interrupted: Interrupted) -> HostUnreachable:
         reason = describe_failure(interrupted.code, interrupted.output, interrupted.errors)
-        if interrupted.has_begun or not 0 <= interrupted.code < _SSH_FAILED:
+        has_logged_in = 0 <= interrupted.code < _SSH_FAILED  # otherwise, ssh itself has failed or was killed
+        if interrupted.has_begun or not has_logged_in:
             return HostUnreachable(self.place, self.member, reason).refused(refusal_in(self.address, reason))
         return LoginFailed(self.place, self.member, reason).refused(Refusal(ssh_command(self.address, "id")))
 

@@ -18,6 +18,7 @@ from balsad.balsadm.base.addresses import SshAddress
 _CONFIG_S: Final = 30
 _INCLUDE_DEPTH_MAX: Final = 4
 _FOR_COMMANDS: Final = {"RemoteCommand": "none", "StdinNull": "no", "ForkAfterAuthentication": "no"}
+"""The values that these options need for balsadm's commands to run."""
 _DIRECTIVE: Final = re.compile(r"(?im)^[ \t]*(host|hostname|match|include)[ \t=]+([^#\n]*)")
 
 
@@ -47,7 +48,7 @@ class Account:
 
 
 def accounts() -> list[Account]:
-    """This process's user first."""
+    """List the accounts that may run ssh: this process's user and, under sudo, the user who has called it."""
     with suppress(KeyError, ValueError, OverflowError):
         if os.geteuid() == 0 and (uid := int(os.environ["SUDO_UID"])):
             return [Account(), Account(pwd.getpwuid(uid))]
@@ -55,7 +56,10 @@ def accounts() -> list[Account]:
 
 
 def _agent_before_sudo() -> str:
-    """sudo removes the variable, but its own process still has it. Only the caller's own user connects to it."""
+    """Find SSH_AUTH_SOCK as it was before sudo; empty if it is unknown.
+
+    sudo removes the variable, but its own process still has it. Only the caller's own user connects to it.
+    """
     pid = os.getppid()
     with suppress(OSError):
         while pid > 1:
@@ -69,7 +73,7 @@ def _agent_before_sudo() -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SshDestination:
-    """Two names for the same login are equal."""
+    """A login as `ssh -G` resolves it for one account. Two names for the same login compare equal."""
 
     account: Account
     user: str
@@ -93,7 +97,9 @@ class SshDestination:
 
     @property
     def overrides(self) -> list[str]:
-        """Against settings that keep a command from running. Only those in use: an old ssh rejects unknown ones."""
+        """The options that undo settings which keep a command from running. Only those in use: an old ssh rejects
+        unknown ones.
+        """
         return [
             f"-o{name}={value}"
             for name, value in _FOR_COMMANDS.items()
@@ -101,7 +107,9 @@ class SshDestination:
         ]
 
     def command(self, *options: str) -> list[str]:
-        """ssh uses the first value that an option is given."""
+        """Return the ssh command line. These options come first, because ssh uses the first value that an option is
+        given.
+        """
         return ["ssh", *options, *self.options, "--", self.name]
 
     def jump_host(self) -> SshDestination | None:
@@ -109,12 +117,21 @@ class SshDestination:
         earlier, _, last = self.settings.get("proxyjump", "").rpartition(",")
         if (match := re.fullmatch(r"(.*@)?(?:\[(.+)\]|([^:]+))(?::(\d+))?", last.removeprefix("ssh://"))) is None:
             return None
-        options = [*(("-p", match[4]) if match[4] else ()), *(("-J", earlier) if earlier else ())]
-        return resolve(self.account, (match[1] or "") + (match[2] or match[3]), options)
+        user_prefix, ipv6_address, name, port = match.groups(default="")
+        options = []
+        if port:
+            options += ["-p", port]
+        if earlier:
+            options += ["-J", earlier]
+        return resolve(self.account, user_prefix + (ipv6_address or name), options)
 
 
 def resolve(account: Account, name: str, options: Sequence[str] = ()) -> SshDestination | None:
-    """None before OpenSSH 6.8, and for another program. A call reports any other cause. Raises OSError."""
+    """Ask `ssh -G` how it would log in to a name. Raises OSError.
+
+    Returns None if that fails, as before OpenSSH 6.8 or with another program. A later call reports any other
+    cause.
+    """
     try:
         printed = subprocess.run(
             ["ssh", "-G", *options, "--", name],
@@ -144,19 +161,20 @@ def resolve(account: Account, name: str, options: Sequence[str] = ()) -> SshDest
 def aliases_of(account: Account, address: str) -> list[SshDestination]:
     """The entries of ~/.ssh/config whose HostName is this address. ssh itself applies them only to their alias."""
     ssh = SshAddress.parse(address)
-    names, block = [], list[str]()
+    names, block_names = [], list[str]()
     for keyword, words in _directives(f"{account.home}/.ssh", "config", 0):
         if keyword != "hostname":
-            block = [word for word in words if keyword == "host" and not re.search(r"[*?!]", word)]
-            if ssh.host in block:
-                return []
+            block_names = [word for word in words if keyword == "host" and not re.search(r"[*?!]", word)]
+            if ssh.host in block_names:
+                return []  # the address has an entry of its own
         elif [word.lower() for word in words] == [ssh.host.lower()]:
-            names += block[:1]
+            names += block_names[:1]
     resolved = (resolve(account, ssh.with_host(name)) for name in names)
     return list(dict.fromkeys(alias for alias in resolved if alias and alias.hostname == ssh.host.lower()))
 
 
 def _directives(directory: str, pattern: str, depth: int) -> Iterator[tuple[str, list[str]]]:
+    """Yield the Host, HostName and Match lines of the matching config files, and of those that they include."""
     pattern = f"../{pattern[2:]}" if pattern.startswith("~/") else pattern
     for path in filter(os.path.isfile, sorted(glob.glob(os.path.join(directory, pattern)))):
         with suppress(OSError):

@@ -28,10 +28,12 @@ _FAST_CIPHER: Final = "aes128-gcm@openssh.com"
 _SOCKET_PARENT: Final = re.compile(r"/[\w./-]{0,55}", re.ASCII)
 """A socket's path has at most 103 bytes on macOS, of which balsadm and ssh need 41."""
 _WATCHDOG: Final = ("sh", "-c", 'read -r _; kill "$1"; rm -rf "$2"', "sh")
+"""Waits for the end of its input. It then kills the master, and removes the directory of its socket."""
 _NOISE: Final = re.compile(
     r"(?m)^(Warning: Permanently added|Permission denied, please|stdio forwarding failed|.* by UNKNOWN port"
     r"|kex_exchange_identification: Connection closed).*"
 )
+"""Lines of ssh that name no cause."""
 _REJECTION: Final = re.compile(r"(?:\S+: )?Permission denied \(.*|Received disconnect from .*")
 """It follows the host's banner, which is no part of the reason."""
 _POLL_S: Final = 0.005
@@ -46,7 +48,7 @@ class LoginError(Exception):
 
 class Master:
     def __init__(self, destination: SshDestination, jump: Master | None) -> None:
-        """Raises OSError."""
+        """`jump` is the open master of its jump host. Contacts no host. Raises OSError."""
         self.destination = destination
         self._jump = jump
         self._cleanups = ExitStack()
@@ -61,10 +63,14 @@ class Master:
         return os.path.exists(self._socket)
 
     def open(self, options: Sequence[str], timeout_s: float, *, may_prompt: bool) -> None:
-        """A master that the operator has already opened is used instead. Raises LoginError, OSError."""
+        """Log in, and wait for the control socket. A master of the operator's own is used instead. Raises
+        LoginError, OSError.
+        """
         destination, null = self.destination, subprocess.DEVNULL
-        if (own := destination.settings.get("controlpath")) and self._control(own, "-Ocheck").returncode == 0:
-            self._socket = own
+        if (operators_socket := destination.settings.get("controlpath")) and self._control(
+            operators_socket, "-Ocheck"
+        ).returncode == 0:
+            self._socket = operators_socket
             return
         sharing = ("-oControlMaster=yes", "-oControlPersist=no", f"-oControlPath={self._socket}")
         # With a lower log level, ssh would not say why it has failed.
@@ -86,25 +92,34 @@ class Master:
         deadline = time.monotonic() + timeout_s
         while not self.is_open:
             if (code := process.poll()) is not None:
-                # The jump host's connection knows why it could not reach this host.
-                is_unreached = self._jump is not None and "Session open refused" in self.errors()
-                errors = self._jump.channel_error() if self._jump and is_unreached else ""
-                errors = errors or "\n".join(_REJECTION.findall(self.errors()))
-                reason = describe_failure(code, "", errors or _NOISE.sub("", self.errors()).strip() or self.errors())
+                reason = describe_failure(code, "", self._cause_of_exit())
                 raise LoginError(destination, reason, has_prompted=may_prompt)
             if time.monotonic() > deadline:
                 raise LoginError(destination, f"no response within {timeout_s:g} s", has_prompted=may_prompt)
             time.sleep(_POLL_S)
 
+    def _cause_of_exit(self) -> str:
+        """Select the most specific of ssh's error messages."""
+        # The jump host's connection knows why it could not reach this host.
+        if self._jump is not None and "Session open refused" in self.errors():
+            if channel_error := self._jump.channel_error():
+                return channel_error
+        rejections = "\n".join(_REJECTION.findall(self.errors()))
+        return rejections or _NOISE.sub("", self.errors()).strip() or self.errors()
+
     def close(self) -> None:
         self._cleanups.close()
 
     def client(self, *options: str) -> list[str]:
-        """If the host allows no more sessions, ssh logs in again, but does not prompt."""
+        """Return the ssh command that uses this connection.
+
+        If the host allows no more sessions, ssh logs in again, but does not prompt.
+        """
         path = self._socket.replace("%", "%%")
         return self._command("-oBatchMode=yes", "-oControlMaster=no", "-S", path, *options)
 
     def errors(self) -> str:
+        """Return the end of what the master has printed."""
         with suppress(OSError, ValueError):  # closed by another thread
             start = max(0, os.fstat(self._log.fileno()).st_size - _LOG_BYTES)
             return os.pread(self._log.fileno(), _LOG_BYTES, start).decode(errors="replace")
@@ -151,7 +166,9 @@ class Master:
         return ["ssh", f"-oProxyCommand={proxy}", "-p", destination.port, *options, "--", destination.name]
 
     def _cipher(self) -> list[str]:
-        """Only where the operator's configuration leaves the choice."""
+        """Return the option that prefers the fast cipher, unless the operator's configuration has chosen another
+        order.
+        """
         ciphers = self.destination.settings.get("ciphers", "").split(",")
         if ciphers[0] != _DEFAULT_CIPHER or _FAST_CIPHER not in ciphers:
             return []
@@ -159,7 +176,10 @@ class Master:
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """On SIGTERM, an ssh that is asking for a password restores the terminal."""
+    """Terminate a process, and kill it if it does not exit.
+
+    On SIGTERM, an ssh that is asking for a password restores the terminal.
+    """
     with process:
         process.terminate()
         try:
@@ -169,11 +189,15 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 
 def _socket_directory(destination: SshDestination) -> str:
-    """Raises OSError. A full disk must not prevent a login, and root's own TMPDIR may be closed to another user."""
+    """Create a private directory with a short path for the sockets. Raises OSError.
+
+    Several parents are tried: a full disk must not prevent a login, and root's TMPDIR may be closed to another
+    user.
+    """
     user = destination.account.entry
-    own = () if user else (os.environ.get("TMPDIR", ""), os.environ.get("XDG_RUNTIME_DIR", ""))
+    preferred = () if user else (os.environ.get("TMPDIR", ""), os.environ.get("XDG_RUNTIME_DIR", ""))
     failure = OSError()
-    for parent in filter(_SOCKET_PARENT.fullmatch, (*own, "/tmp", "/dev/shm")):
+    for parent in filter(_SOCKET_PARENT.fullmatch, (*preferred, "/tmp", "/dev/shm")):
         try:
             directory = tempfile.mkdtemp(prefix="balsadm-", dir=parent)
         except OSError as error:

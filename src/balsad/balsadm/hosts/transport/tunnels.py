@@ -38,15 +38,19 @@ class SshTunnels:
         """`names`: by host, the ssh destinations of the cluster file."""
         self._names = names
         self._errors: dict[str, OSError | None] = {}
-        """By host: the result of the last direct connection."""
+        """By host: the error of the last direct connection; None if it has succeeded."""
         self._prepared: set[str] = set()
+        """The hosts that `prepare` has seen."""
         self._refusal: Problem | None = None
-        """It is final: without forwarding, members that serve would seem to be down."""
+        """Set for good if a host forbids port forwarding, because members that serve would seem to be down."""
         self._tunnelled: set[str] = set()
         self._open_at: dict[Address, tuple[float, str]] = {}
+        """When each port was last seen to be open from its own host, and at which address there."""
 
     def are_needed(self, endpoints: Sequence[Address]) -> bool:
-        """Returns at the first endpoint that accepts a connection."""
+        """Whether no endpoint accepts a direct connection, and ssh could provide a tunnel. Returns at the first that
+        accepts.
+        """
         ATTENDANCE.named_hosts = frozenset(host for host, _ in endpoints)
         if not all(host and port and not is_loopback(host) for host, port in endpoints):
             return False
@@ -72,25 +76,30 @@ class SshTunnels:
             raise self._refusal
 
     def _prepare(self, address: Address) -> None:
+        """Log in to a host that cannot be reached directly, and set `_refusal` if it forbids the tunnel."""
         from balsad.balsadm.hosts.transport.ssh import SshTransport
 
-        host = address[0]
-        if not (name := self._ssh_name(host)) or (host not in self._errors and self._connects(address)):
+        host, port = address
+        if not (name := self._ssh_name(host)):
+            return
+        if host not in self._errors and self._connects(address):
             return
         with suppress(Problem):  # the survey reports it
             SshTransport(name, "").log_in()
         if (master := self._master_of(host)) is not None and self._lacks_forwarding(master, address):
-            target = f"[{host}]:{address[1]}" if ":" in host else f"{host}:{address[1]}"
+            target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
             test = f"{ssh_command(name, '-W', target)} < /dev/null"
-            self._refusal = Problem("no-forwarding", code=REFUSED, host=host, port=address[1], command=test).suggest(
-                test
-            )
+            self._refusal = Problem("no-forwarding", code=REFUSED, host=host, port=port, command=test).suggest(test)
 
     def _prohibits(self, host: str) -> bool:
+        """Whether the host's sshd has rejected the last forwarded connection as prohibited."""
         return (master := self._master_of(host)) is not None and "prohibited" in master.channel_error()
 
     def _lacks_forwarding(self, master: Master, address: Address) -> bool:
-        """A stopped member needs none. So if the host refuses direct connections, its shell tests the port."""
+        """Whether the member needs a tunnel, and its host does not allow one.
+
+        A stopped member needs none. So if the host refuses direct connections, its shell tests the port.
+        """
         from balsad.balsadm.hosts.transport.machine import Machine
 
         host, port = address
@@ -103,29 +112,30 @@ class SshTunnels:
         url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
         with suppress(Problem):  # the survey reports it
             is_needed = is_needed or Machine(self._ssh_name(host), "", as_root=False).can_connect(url)
-        # The member may just have started.
-        return (
-            is_needed and not self._connects(address) and (self._prohibits(host) or not self._inside(master, address))
-        )
+        if not is_needed or self._connects(address):  # the member may just have started
+            return False
+        return self._prohibits(host) or not self._inside(master, address)
 
     def route(self, host: str, port: int) -> Address | str:
         """The address itself, or the path of a socket. Raises OSError."""
         address = host, port
-        if self._errors.get(host, True) is None or (master := self._master_of(host)) is None:
+        is_reached_directly = host in self._errors and self._errors[host] is None
+        if is_reached_directly or (master := self._master_of(host)) is None:
             return address
         is_dropped = host in self._errors and not isinstance(self._errors[host], ConnectionRefusedError)
-        is_decided = is_dropped or host in self._tunnelled
-        if not is_decided and self._connects(address):
+        needs_tunnel = is_dropped or host in self._tunnelled
+        if not needs_tunnel and self._connects(address):
             return address
         if not (inside := self._inside(master, address)):
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
-        if not is_decided and self._connects(address):  # the member has just started
+        if not needs_tunnel and self._connects(address):  # the member has just started
             return address
         self._tunnelled.add(host)
         ATTENDANCE.note("access.tunnel")
         return master.forward(inside)
 
     def _connects(self, address: Address) -> bool:
+        """Try a direct connection, and record the result."""
         try:
             socket.create_connection(address, _DIRECT_S).close()
         except (OSError, UnicodeError) as error:
@@ -146,7 +156,9 @@ class SshTunnels:
         return ""
 
     def _ssh_name(self, host: str) -> str:
-        """Empty for this machine, and for a host that the cluster file may know by another name."""
+        """Return the host's ssh destination. Empty for this machine, and for one that the cluster file may know by
+        another name.
+        """
         from balsad.balsadm.hosts.transport.ssh import ssh_to
 
         if is_loopback(host) or not ssh_to(host):

@@ -1,7 +1,9 @@
-"""The files of the start script and the pre-stop hook in Bitnami's chart. All functions raise Problem.
+"""Handles the start script and the pre-stop hook of Bitnami's etcd chart, so that neither undoes a repair.
 
-Before chart 11, the hook removes the member and logs that beside the data dir. If the start script finds that log, it
-deletes the contents of the data dir. It fails if `member_id` is not the member's ID.
+Before chart 11, the hook removes the member and logs that beside the data dir. If the start script finds that
+log, it deletes the contents of the data dir. It fails if `member_id` is not the member's ID.
+
+`hold.py` disarms the hook while it stops a member, and rearms it afterwards. All functions raise Problem.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ _SCRIPT: Final = PERSIST + load_script(__name__, "bitnami.sh")
 
 
 def is_chart(host: MemberHost) -> bool:
+    """Whether the member's data is on the chart's volume, so that repairs keep their files beside the data dir."""
     return host.side_dir.startswith(VOLUME)
 
 
@@ -57,7 +60,10 @@ def adopt_data(host: MemberHost, stamp: str) -> None:
 
 
 def _run(host: MemberHost, function: str) -> None:
-    """The chart's image has a shell, so the volume of a running member needs no second mount."""
+    """Run a function of bitnami.sh in a helper pod or, while the member runs, in its own container.
+
+    The chart's image has a shell, so the volume of a running member needs no second mount.
+    """
     script = (placement.variables(host) + _SCRIPT).call(function)
     try:
         machine_of(host).run(script)

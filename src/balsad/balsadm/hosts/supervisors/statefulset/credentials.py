@@ -1,4 +1,7 @@
-"""Finds the certificates and the password with which a client connects to the pods. All functions raise Problem."""
+"""Finds the certificates and the password with which a client connects to the pods. All functions raise Problem.
+
+`cluster add` stores the results. They are *references* such as `secret/NAME/KEY`, and not the secrets themselves.
+"""
 
 from __future__ import annotations
 

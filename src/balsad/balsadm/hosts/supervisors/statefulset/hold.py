@@ -4,6 +4,8 @@
 
 A held pod keeps its node and its volume, and nothing runs in etcd's container. Scaling could stop only the highest
 ordinals, and Helm would revert it. An eviction or a rollout ends a hold, so it is checked when the data is replaced.
+
+Scripts run in *helper* pods beside the member (`transport/pods/helper.py`), because etcd's image has no shell.
 """
 
 from __future__ import annotations
@@ -47,6 +49,7 @@ from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _POLL_S: Final = 1.0
 _observed_holds: Final[set[tuple[str, str]]] = set()
+"""The holds that are known to have taken effect, each as the pod's UID and the time of the hold."""
 
 
 class PodSupervisor(Supervisor):
@@ -85,7 +88,10 @@ class PodSupervisor(Supervisor):
 
     @classmethod
     def defined_peer_url(cls, name: str) -> str:
-        """Bitnami's pre-stop hook removes a member whenever its pod is deleted."""
+        """Return the peer URL of a replica that the member list may lack.
+
+        Bitnami's pre-stop hook removes a member whenever its pod is deleted.
+        """
         statefulset = routes.selected()
         if statefulset is None or name not in statefulset.pod_names:
             return ""
@@ -93,7 +99,10 @@ class PodSupervisor(Supervisor):
 
     @classmethod
     def require_lasting(cls, serving: Mapping[str, Sequence[str]], *, is_planned: bool) -> None:
-        """A repair ignores a rollout, which its fault may stall."""
+        """Refuse if one of these pods is terminating or, for a planned change, awaits a rollout.
+
+        A repair ignores a rollout, which its fault may stall.
+        """
         if (statefulset := routes.selected()) is None:
             return
         pods = {statefulset.pod_of_member(name, peer_urls) for name, peer_urls in serving.items()}
@@ -143,14 +152,16 @@ class PodSupervisor(Supervisor):
         return Liveness.STARTING if pod is None else self._statefulset.liveness(pod)
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
-        """That of its last complete run, if it keeps crashing. Kubernetes returns that while the container waits."""
+        """Read the container's log: that of its last complete run, if it keeps crashing."""
         pod = self._pod()
         if pod is None or self._helpers.lost_node(pod):
             return []
         container = self._statefulset.container(pod)["name"]
         path, api = f"pods/{self._pod_name}/log?container={container}&tailLines={lines}", self._statefulset.api
         is_restarting = self._statefulset.running_container(pod) and self._statefulset.crashes(pod)
-        return ((api.text(f"{path}&previous=true") if is_restarting else "") or api.text(path)).splitlines()
+        # While the container waits, Kubernetes returns the last run without being asked for it.
+        previous = api.text(f"{path}&previous=true") if is_restarting else ""
+        return (previous or api.text(path)).splitlines()
 
     def restart_record(self) -> RestartRecord | None:
         statefulset, pod = self._statefulset, self._pod()
@@ -185,6 +196,7 @@ class PodSupervisor(Supervisor):
         return self._from_files_or_claim(placement.is_moved_aside, stamp)
 
     def _from_files_or_claim(self, read: Callable[[MemberHost, str], bool], stamp: str) -> bool:
+        """Read the progress of a placement from the files or, while those are in use, from the claim's annotation."""
         try:
             return read(self.host, stamp)
         except FilesInUse:
@@ -193,10 +205,13 @@ class PodSupervisor(Supervisor):
             return is_placed
 
     def require_helpers(self) -> None:
-        """Shows that the image can be pulled, and that quotas and admission policies allow a helper."""
+        """Start a helper pod. That shows that its image can be pulled, and that quotas and admission policies allow
+        it.
+        """
         self._helpers.command(self._pod_name, with_data=False)
 
     def stop(self, timeout_s: float = STOP_WAIT_S) -> None:
+        """Hold the pod, and wait until its container has ended."""
         deadline = time.monotonic() + timeout_s
         self._helpers.written.add(self._pod_name)
         while (pod := self._pod()) is not None and not self._has_stopped(pod):
@@ -212,7 +227,11 @@ class PodSupervisor(Supervisor):
         self._rearm_hook()
 
     def start(self) -> None:
-        """A new pod has the current template, and is not delayed by the back-off of earlier crashes."""
+        """End the hold, if possible by replacing the pod. A pod that is not held is replaced only if it waits after
+        a crash.
+
+        A new pod has the current template, and is not delayed by the back-off of earlier crashes.
+        """
         self._helpers.unmount(self._pod_name)
         pod = self._pod()
         if pod is None and not self._would_be_recreated():
@@ -238,7 +257,9 @@ class PodSupervisor(Supervisor):
             self._restore_image(pod)
 
     def release(self) -> None:
-        """A pod on a lost node is released too, in case the node returns."""
+        """End a hold, and delete the helpers with its data. A pod on a lost node is released too, in case the node
+        returns.
+        """
         try:
             with suppress(VolumeUnreachable):
                 self._rearm_hook()
@@ -249,6 +270,9 @@ class PodSupervisor(Supervisor):
             self._helpers.delete_others(self._pod_name)
 
     def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
+        """Replace the data, and record that in the claim. Kubernetes may replace the pod, and so end the hold, at
+        any time.
+        """
         marks = self.lock()
         if self.has_files_in_use() and marks.is_placed(stamp):
             return
@@ -281,9 +305,10 @@ class PodSupervisor(Supervisor):
         return self._statefulset.pod(self._pod_name)
 
     def _has_stopped(self, pod: Resource) -> bool:
-        """A failed pull shows that the kubelet knows of the hold. A crashed container could be about to restart.
+        """Whether the hold has taken effect. A crashed container could otherwise be about to restart.
 
-        That is remembered, because the back-off of earlier crashes hides the failed pull for minutes at a time.
+        A failed pull shows that the kubelet knows of the hold. That is remembered, because the back-off of
+        earlier crashes hides the failed pull for minutes at a time.
         """
         if not is_held(pod) or "deletionTimestamp" in pod["metadata"] or self._statefulset.running_container(pod):
             return False
@@ -294,7 +319,10 @@ class PodSupervisor(Supervisor):
         return hold in _observed_holds
 
     def _would_be_recreated(self) -> bool:
-        """With OrderedReady, all lower pods must become ready first, and readiness may require a quorum."""
+        """Whether the StatefulSet would create this pod again if it were deleted.
+
+        With OrderedReady, all lower pods must become ready first, and readiness may require a quorum.
+        """
         statefulset = self._statefulset
         if statefulset.resource["spec"].get("podManagementPolicy") == "Parallel":
             return True
@@ -318,7 +346,9 @@ class PodSupervisor(Supervisor):
         return Problem("pod-not-stopped", pod=self._pod_name, seconds=int(timeout_s), command=command)
 
     def _needs_new_pod(self, pod: Resource) -> bool:
-        """With its own image again, a pod that has crashed would wait for up to five minutes."""
+        """Whether the pod has crashed, and balsadm may create another. With its image back, it would wait up to five
+        minutes.
+        """
         if not self._statefulset.container_status(pod).get("restartCount"):
             return False
         try:
@@ -328,7 +358,7 @@ class PodSupervisor(Supervisor):
         return True
 
     def _create_pod(self, node: str = "", *, is_dry_run: bool = False) -> None:
-        """The pod that the StatefulSet would create, which therefore keeps it."""
+        """Create the pod exactly as the StatefulSet would, so that the StatefulSet keeps it."""
         member, resource = MemberPod(self._statefulset, self._pod_name), self._statefulset.read()
         template, owner = resource["spec"]["template"], {name: resource["metadata"][name] for name in ("name", "uid")}
         labels = {

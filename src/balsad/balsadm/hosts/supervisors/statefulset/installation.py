@@ -1,4 +1,4 @@
-"""How a member in a pod is installed, according to the Kubernetes API."""
+"""Describes how a member in a pod is installed, from the Kubernetes API. It replaces `inspection.py` for pods."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 
 
 def survey_pod(host: MemberHost) -> HostSurvey:
-    """The process if there is one, and last the next start."""
+    """List the pod's servers: its process if it has one, and last what the StatefulSet's template would start."""
     statefulset, name = locate_pod(host.ssh)
     pod, servers = statefulset.pod(name), [MemberPod(statefulset, name).server]
     if container_id := statefulset.running_container(pod):
@@ -27,6 +27,7 @@ def survey_pod(host: MemberHost) -> HostSurvey:
 
 
 def describe_pod(host: MemberHost) -> Installation:
+    """Build the member's installation. Raises nothing: whatever forbids a repair becomes its `problem`."""
     installation = Installation(host=host)
     try:
         statefulset, name = locate_pod(host.ssh)
@@ -47,6 +48,9 @@ def describe_pod(host: MemberHost) -> Installation:
 
 
 def _with_directories(host: MemberHost, current: MemberPod, upcoming: MemberPod) -> MemberHost:
+    """Add the directories of the `current` pod. Raises Problem if they are unknown, or the `upcoming` pod has
+    others.
+    """
     server = current.server
     data_dir, wal_dir = host.data_dir or server.data_dir, host.wal_dir or server.wal_dir
     if not data_dir or "$" in data_dir + wal_dir:
@@ -56,8 +60,10 @@ def _with_directories(host: MemberHost, current: MemberPod, upcoming: MemberPod)
             sources = {"source": "clusters.toml" if host.data_dir else host.place, "other_source": server.source}
             facts = {"member": host.name, "host": host.place, "path": path, "other": other}
             raise Problem("data-dir-differs", code=REFUSED, **facts, **sources)
-    # Bitnami's start script deletes the contents of the data dir.
-    parent, quota = os.path.dirname(data_dir), upcoming.server.flags.get("quota-backend-bytes", "")
+
+    quota = upcoming.server.flags.get("quota-backend-bytes", "")
+    # Bitnami's start script deletes the contents of the data dir, so repairs keep their files in its parent.
+    parent = os.path.dirname(data_dir)
     is_wiped = parent.startswith(bitnami.VOLUME) and current.mount_of(parent) == current.mount_of(data_dir)
     return replace(
         host,

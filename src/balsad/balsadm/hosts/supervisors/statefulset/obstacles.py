@@ -20,7 +20,7 @@ _ONLY_SLEEPS: Final = re.compile(r"(\S*sh -\w*c )?(\S*/)?sleep \w+")
 
 
 def require_repairable(host: MemberHost, member: MemberPod) -> None:
-    """Raises Problem."""
+    """Raise Problem if a repair of this pod would be unsafe, would be undone, or lacks a permission."""
     statefulset = member.statefulset
     if statefulset.settings.get("backs-kubernetes"):
         raise Problem("pods-back-kubernetes", code=REFUSED, name=statefulset.title)
@@ -41,14 +41,17 @@ def require_repairable(host: MemberHost, member: MemberPod) -> None:
 
 
 def require_forwardable(member: MemberPod) -> None:
-    """A port forward connects to the pod's loopback address. A healthy member would seem stopped. Raises Problem."""
+    """Refuse a member that a port forward cannot reach, because it does not listen on the loopback address.
+
+    A healthy member would then seem stopped. Raises Problem.
+    """
     urls = member.server.flags.get("listen-client-urls", "")
     if "://" in urls and not _LOOPBACK.search(urls) and not member.statefulset.is_inside:
         raise Problem("pod-not-on-loopback", code=REFUSED, pod=member.name, urls=urls)
 
 
 def require_out_of_reach(statefulset: StatefulSet, member: str) -> None:
-    """For --gone: a pod that a helper can reach would keep running on its old data. Raises Problem."""
+    """Refuse `--gone` for a pod that a helper can reach: it would keep running on its old data. Raises Problem."""
     name = statefulset.pod_named_by(member)
     if name in statefulset.pod_names:
         try:
@@ -76,7 +79,9 @@ def _operator(statefulset: StatefulSet) -> str:
 
 
 def _require_known_hook(host: MemberHost, member: MemberPod) -> None:
-    """The hooks of some charts remove the member and delete its data."""
+    """Refuse a pre-stop hook that is not known to be harmless. Those of some charts remove the member and delete its
+    data.
+    """
     hook = member.container.get("lifecycle", {}).get("preStop")
     if not hook or "sleep" in hook or _ONLY_SLEEPS.fullmatch(" ".join(hook.get("exec", {}).get("command", ()))):
         return
@@ -85,6 +90,9 @@ def _require_known_hook(host: MemberHost, member: MemberPod) -> None:
 
 
 def _require_claim(member: MemberPod, path: str) -> None:
+    """Refuse a directory that is on no claim, on one that a helper cannot mount too, or on one that is being
+    deleted.
+    """
     if not (name := member.claim_of(path)):
         raise Problem("pod-without-claim", code=REFUSED, pod=member.name, path=path)
     if (claim := member.statefulset.api.find(f"persistentvolumeclaims/{name}")) is None:

@@ -35,15 +35,16 @@ def with_all_replicas(statefulset: StatefulSet, known: Membership) -> Membership
 
 
 def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -> Iterator[Finding]:
+    """Report the pods that are no members, and the members whose pods a scale-down has removed."""
     statefulset.read()
     for name in _unlisted(statefulset, members):
         yield Finding(id="pod-not-member", about=name, severity="error", remedy=balsadm("recover member", name))
     if missing := sorted(_pods_of(statefulset, members) - {_NO_POD, *statefulset.pod_names}):
-        first = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
-        count = max(int(name.rpartition("-")[2]) for name in missing) - first + 1
+        first_ordinal = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
+        count = max(int(name.rpartition("-")[2]) for name in missing) - first_ordinal + 1
         if count > len(statefulset.pod_names):
             # From 3 replicas to 1, the hook removes one member, and the next removal finds no quorum.
-            if count % 2 == 0 and _has_claim(statefulset, first + count):
+            if count % 2 == 0 and _has_claim(statefulset, first_ordinal + count):
                 count += 1
             yield Finding(
                 id="scaled-down",

@@ -1,4 +1,8 @@
-"""The settings of a static pod, read from its manifest and edited in place."""
+"""`PodSettings`: the settings of a static pod, which are read from its manifest.
+
+The `_with_*` methods are the edits that `MemberSettings` calls. Each replaces the text at the positions of
+PyYAML's nodes, so that comments and layout are preserved, and parses the manifest again.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +31,7 @@ class PodSettings(MemberSettings):
     user: str = ""
     """`UID:GID`, if the pod sets a user."""
     has_volumes: bool = False
+    """Whether the manifest declares any volume or mount."""
 
     @classmethod
     def parse(cls, manifest: str, text: str) -> Self:
@@ -76,16 +81,19 @@ class PodSettings(MemberSettings):
         return edited
 
     def _with_flag(self, name: str, value: str | None) -> Self:
+        """Replace, append or (with None) remove a flag in the container's `command` or `args`."""
         entries = {key.value: node for key, node in self._container.value}
         lists = [entries[key] for key in ("command", "args") if key in entries and entries[key].value]
         nodes = [node for items in lists for node in items.value]
         spans = [(first, last) for flag, _, first, last in unit.flags([node.value for node in nodes]) if flag == name]
-        word, end = f"--{name}={value}", nodes[spans[-1][1] if spans else -1].end_mark.index
+        # The arguments of its last occurrence, which takes effect. A new flag follows the last argument.
+        first, last = spans[-1] if spans else (-1, -1)
+        word, end = f"--{name}={value}", nodes[last].end_mark.index
         if spans and value is None:
-            return self._with_text(nodes[spans[-1][0] - 1].end_mark.index, end, "")
+            return self._with_text(nodes[first - 1].end_mark.index, end, "")
         scalar = json.dumps(word) if any(items.flow_style for items in lists) else yaml_scalar(word)
         if spans:
-            return self._with_text(nodes[spans[-1][0]].start_mark.index, end, scalar)
+            return self._with_text(nodes[first].start_mark.index, end, scalar)
         text = self.files[self.manifest]
         indent = text[text.rfind("\n", 0, end) + 1 : nodes[-1].start_mark.index]
         return self._with_text(end, end, f", {scalar}" if lists[-1].flow_style else f"\n{indent}{scalar}")
@@ -130,6 +138,7 @@ def _expand(word: str, environment: Mapping[str, str]) -> str:
 
 
 def _mounts(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    """Map each mount path in the container to its directory on the host. Only `hostPath` volumes count."""
     volumes = {item["name"]: item["hostPath"]["path"] for item in pod.get("volumes") or () if "hostPath" in item}
     return {
         str(mount["mountPath"]).rstrip("/"): os.path.join(str(volumes[mount["name"]]), str(mount.get("subPath", "")))

@@ -43,6 +43,7 @@ from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
 KUBEADM_MANIFEST: Final = "/etc/kubernetes/manifests/etcd.yaml"
 _RUNTIME_PREFIX: Final = re.compile(r"^\S+ std(?:out|err) [FP] ")
+"""What the container runtime writes before each line of a log."""
 _KUBELET: Final = load_script(__name__, "kubelet.sh")
 _CONTROL_PLANE: Final = load_script(__name__, "control_plane.sh")
 CONTROL: Final = PERSIST + assign(start_mark=START_MARK) + _KUBELET + load_script(__name__, "control.sh")
@@ -81,11 +82,12 @@ class StaticPodSupervisor(ShellSupervisor):
 
     @classmethod
     def has_started(cls, server: EtcdServer, process: Process) -> bool:
+        """Whether the process has the pod's identifying settings, and no unit of etcd runs it."""
         if server.settings is None or re.search("etcd|balsad", process.unit):
             return False
         identifying = ("name", "data-dir", "initial-advertise-peer-urls", "config-file")
-        own, running = server.settings.given, process.settings.given
-        return all(own.get(name) == running.get(name) or "$(" in own.get(name, "") for name in identifying)
+        stored, running = server.settings.given, process.settings.given
+        return all(stored.get(name) == running.get(name) or "$(" in stored.get(name, "") for name in identifying)
 
     def functions(self) -> Script:
         return CONTROL
@@ -119,7 +121,7 @@ class StaticPodSupervisor(ShellSupervisor):
         return self.host.command_from_here(shlex.join(["tail", "-n", str(LOG_LINES), path])) if path else ""
 
     def start_command(self) -> str:
-        """There is no command for a restart, which a change of the manifest causes."""
+        """The command starts the kubelet. There is none for a restart, which a change of the manifest causes."""
         command = "rc-service kubelet start" if self.host.has_openrc else "systemctl start kubelet"
         return self.host.command_from_here(command)
 
@@ -197,6 +199,7 @@ class StaticPodSupervisor(ShellSupervisor):
 
 
 def read_pods(probe: Probe) -> list[EtcdServer]:
+    """Describe the static pods that run a server, also the stopped ones. Without a valid one, list the invalid ones."""
     directory = probe.text("manifests")
     pods: dict[str, EtcdServer] = {}
     invalid = []
@@ -243,8 +246,9 @@ def _read_absent_pod(probe: Probe) -> EtcdServer | None:
 
 
 def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Problem | None:
-    second_clusters = [other for other in pods if other.data_dir == pod.data_dir or other.has_address(pod.peer_urls)]
-    original, *copies = sorted(second_clusters, key=lambda other: (len(other.manifest), other.manifest))
+    """Find why the pod must not be changed: a duplicate manifest, a stopped kubelet, or data that is on no volume."""
+    same_member = [other for other in pods if other.data_dir == pod.data_dir or other.has_address(pod.peer_urls)]
+    original, *copies = sorted(same_member, key=lambda other: (len(other.manifest), other.manifest))
     if paths := [copy.manifest for copy in copies if copy.source == copy.manifest]:
         command = shlex.join(["mv", *paths, os.path.dirname(_outside(pod.manifest))])
         facts = {"path": original.manifest, "paths": ", ".join(paths), "command": command}
@@ -256,7 +260,10 @@ def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Prob
 
 
 def _volume_obstacle(pod: EtcdServer) -> Problem | None:
-    """The host may have a directory with the name of the data directory, but the pod does not see it."""
+    """Find a data or WAL directory that no volume keeps on the host.
+
+    The host may have a directory with the name of the data directory, but the pod does not see it.
+    """
     assert isinstance(pod.settings, PodSettings)
     with suppress(*PARSE_ERRORS):  # without its config file it has no known data directory, which is refused too
         for setting, directory in pod.settings.directories_off_host().items():

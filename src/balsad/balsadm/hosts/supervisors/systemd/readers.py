@@ -12,7 +12,7 @@ _SCRIPT: Final = load_script(__name__, "readers.sh")
 
 
 def other_readers(machine: Machine, service: str, path: str) -> list[str]:
-    """Units other than `service`, whether they run or not. Raises Problem."""
+    """List the units other than `service` that read a file, whether they run or not. Raises Problem."""
     return sorted(set(machine.run(_SCRIPT.call("other_readers", service, path)).split()))
 
 
@@ -20,4 +20,5 @@ def is_template_file(service: str, path: str) -> bool:
     """Whether one of a unit's files applies to a whole family of units, of which more may be started at any time."""
     directory, name = os.path.split(path)
     owner = os.path.basename(directory).removesuffix(".d") if name.endswith(".conf") else name
+    # `service.d` applies to all services, `NAME@.service` to a template's instances, `NAME-.service` to a prefix.
     return owner != service and (owner == "service" or owner.endswith(("@.service", "-.service")))

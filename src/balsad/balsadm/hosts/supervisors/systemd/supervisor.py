@@ -1,5 +1,6 @@
-"""Members that systemd runs. `systemctl show` has already applied specifiers, drop-ins and resets.
+"""Members that systemd runs: `read_units` finds their units on a host, and `SystemdSupervisor` controls one.
 
+Both read the output of `systemctl show` (`unit.Report`), which has already applied specifiers, drop-ins and resets.
 systemd 219 has no `--value`, prints `EnvironmentFile=` for `EnvironmentFiles`, and does not quote variables.
 """
 
@@ -87,7 +88,14 @@ class SystemdSupervisor(ShellSupervisor):
         fault = find_start_fault(self.host, report) if detail == "exit-code" and not is_running else None
         has_given_up = detail == "exit-code" and status < _EXIT_CODE_OF_SIGNALS
         exit_text = last_exit.get(detail, "") if status else ""  # with 0, another command of the unit has failed
-        return MemberState(is_running, description, exit_text, message_id, fault, has_given_up)
+        return MemberState(
+            running=is_running,
+            description=description,
+            last_exit=exit_text,
+            exit_message_id=message_id,
+            start_fault=fault,
+            has_exited_with_error=has_given_up,
+        )
 
     def liveness_without_process(self) -> Liveness:
         report = unit.Report(self._run("unit_state"))
@@ -105,7 +113,10 @@ class SystemdSupervisor(ShellSupervisor):
 
     def memory_limit(self) -> SettingPlace | None:
         found = re.fullmatch(r"(\d+) (/.*)\n\s*(\w+)\s*=\s*(\d\S*)", self._run("unit_memory_limit"))
-        return None if found is None else SettingPlace(f"{found[3]}={found[4]}", found[2], int(found[1]))
+        if found is None:
+            return None
+        line, path, directive, value = found.groups()
+        return SettingPlace(f"{directive}={value}", path, int(line))
 
     def restart_record(self) -> RestartRecord | None:
         """systemd counts restarts from version 235 on."""
@@ -179,6 +190,7 @@ class SystemdSupervisor(ShellSupervisor):
         return self._machine.run(CONTROL.call(function, *arguments, unit=self.host.service))
 
     def _typed(self, *words: str) -> str:
+        """Return the command for the operator that consists of these words and the unit's name."""
         return self.host.command_from_here(shlex.join([*words, self.host.service.removesuffix(".service")]))
 
 
@@ -196,12 +208,16 @@ def read_units(probe: Probe, service: str, running: Sequence[Process]) -> list[E
 
 
 def masked_units(probe: Probe) -> dict[str, str]:
+    """Return the ID of the main process of each masked unit, by its name."""
     reports = {name: unit.Report(text) for name, text in probe.sections["unit"].items()}
     return {name: report["MainPID"] for name, report in reports.items() if report["LoadState"] == "masked"}
 
 
 def _starts_server(server: EtcdServer, report: unit.Report, running: Sequence[Process]) -> bool:
-    """A process that was started by hand may be in the control group of sshd or cron."""
+    """Whether the unit starts etcd or balsad: directly, through a script or in a container.
+
+    A process that was started by hand may be in the control group of sshd or cron.
+    """
     if pids := [process.pid for process in running if process.unit == server.unit]:
         return report["MainPID"] in pids or bool(re.search("etcd|balsad", f"{server.unit} {report.command}"))
     if server.settings is None:
@@ -211,6 +227,7 @@ def _starts_server(server: EtcdServer, report: unit.Report, running: Sequence[Pr
 
 
 def _describe_unit(probe: Probe, name: str, report: unit.Report) -> EtcdServer:
+    """Describe the server that a unit would start, with what would keep it from starting."""
     settings = _read_settings(probe, name, report)
     server = EtcdServer(name="", endpoints=()) if settings is None else describe_server(settings)
     if settings is not None and _hides_directories(settings, report, probe.text("script", name)):
@@ -263,7 +280,9 @@ def _hides_directories(settings: UnitSettings, report: unit.Report, script: str)
 
 
 def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings | None:
-    """None unless the unit's files have the command line that systemd reports."""
+    """Read a unit's settings. None if an environment file is unreadable, or its files lack the reported command
+    line.
+    """
     paths = f"{report['FragmentPath']} {report['DropInPaths']}".split()
     unit_paths = tuple(path for path in paths if os.path.basename(path) != _START_DROP_IN)
     environment_files = tuple(_environment_files(probe, report))
@@ -293,16 +312,18 @@ def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings
 
 
 def _environment_files(probe: Probe, report: unit.Report) -> Iterator[str]:
+    """Yield the unit's environment files in their order, with wildcards expanded."""
     for line in filter(None, (*report.lines["EnvironmentFiles"], *report.lines["EnvironmentFile"])):
         pattern = line.rpartition(" (ignore_errors=")[0]
         yield from sorted(path for path in probe.sections["file"] if PurePosixPath(path).match(pattern)) or [pattern]
 
 
 def _mounts(report: unit.Report) -> dict[str, str]:
+    """Map the directories that the unit sees to those of the host, by `RootDirectory` and `BindPaths`."""
     pairs = (item.lstrip("-").split(":") for item in report["BindPaths"].split() if ":" in item)
     # Mount points have no trailing slash, so the empty string is the root directory.
     root = {"": report["RootDirectory"]} if report["RootDirectory"] else {}
-    return root | {pair[1].rstrip("/"): pair[0] for pair in pairs}
+    return root | {target.rstrip("/"): source for source, target, *_ in pairs}
 
 
 def parse_environment(text: str) -> dict[str, str]:

@@ -21,6 +21,7 @@ from balsad.balsadm.hosts.supervisors.systemd.readers import is_template_file
 UNIT_DIRECTORY: Final = "/etc/systemd/system"
 _DROP_IN: Final = UNIT_DIRECTORY + "/{service}.d/zz-balsadm.conf"
 _OWN_VARIABLES: Final = UNIT_DIRECTORY + "/{service}.d/zz-balsadm.env"
+"""balsadm's own drop-in, and the environment file that it names."""
 _SHELLS: Final = ("sh", "bash", "dash")
 _LAUNCHERS: Final = ("env", "nice", "ionice", "chrt", "taskset", "numactl")
 """Programs that run the rest of their command line unchanged."""
@@ -75,17 +76,19 @@ class UnitSettings(MemberSettings):
         return "ETCD_DATA_DIR" in self.environ or (self._uses_shell and self.is_direct)
 
     def _with_variable(self, name: str, value: str | None) -> Self:
+        """Change a variable. One in a file that other units read too is overridden instead."""
         # A script that has `ETCD_NAME=a` overrides the unit. One that has `ETCD_NAME=${ETCD_NAME:-a}` does not.
         if self.has_start_script and re.search(rf"(?m)^[^#\n]*\b{name}=(?!.*\$\{{?{name}\b)", self.script):
             raise KeyError(name)
         holders = [path for path in self.environment_files if name in unit.variables(self.files.get(path, ""))]
         # A script or a container runtime may read the shared file itself.
-        if self.is_direct and any(map(self.other_readers, holders if value is None else holders[-1:])):
+        files_to_edit = holders if value is None else holders[-1:]
+        if self.is_direct and any(map(self.other_readers, files_to_edit)):
             return self._with_own_variable(name, value or "")  # etcd ignores an empty variable
         return MemberSettings._with_variable(self, name, value)
 
     def _with_own_variable(self, name: str, value: str) -> Self:
-        """Only a later environment file overrides an environment file."""
+        """Set a variable in balsadm's own environment file. Only a later environment file overrides another one."""
         path = _OWN_VARIABLES.format(service=self.service)
         edited = self._with_file(path, unit.set_variable(self.files.get(path, ""), name, value))
         if path in self.environment_files:
@@ -98,6 +101,9 @@ class UnitSettings(MemberSettings):
         return not is_template and MemberSettings._is_own(self, path)
 
     def _with_flag(self, name: str, value: str | None) -> Self:
+        """Change a flag in the variable that holds it, or else in `ExecStart=`. Raises KeyError if a wrapper hides
+        it.
+        """
         if self.has_start_script and not _PASSES_ARGUMENTS.search(self.script):
             raise KeyError(name)
         source = unit.variable_sources(self.exec_start[1].value, self.environ).get(name, "")
@@ -119,6 +125,7 @@ class UnitSettings(MemberSettings):
         return self._with_command(replace_program)
 
     def _with_command(self, edit: Callable[[str], str]) -> Self:
+        """Edit `ExecStart=` in its file or, if balsadm may not change that, override it in the drop-in."""
         path, span = self.exec_start
         if not self._is_own(path):
             return self._with_override(f"ExecStart=\nExecStart={edit(span.value)}\n")
@@ -126,6 +133,7 @@ class UnitSettings(MemberSettings):
         return self._with_file(path, text[: span.start] + edit(span.value) + text[span.end :])
 
     def _with_inline_variable(self, name: str, value: str | None) -> Self:
+        """Change a variable in the `Environment=` lines that set it, or else override it in the drop-in."""
         environment = {key: text for key, text in {**self.environment, name: value}.items() if text is not None}
         edited = replace(self, environment=environment)
         holders = [path for path in self.unit_paths if unit.has_inline_variable(self.files[path], name)]

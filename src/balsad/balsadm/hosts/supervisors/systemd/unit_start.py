@@ -22,14 +22,19 @@ _Test = tuple[str, Sequence[str]]
 """A directive, and a function of start.sh with its arguments, which fails if the directive prevents the start."""
 _SCRIPT: Final = load_script(__name__, "start.sh")
 _MAPPINGS: Final = ("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths")
+"""Directives that give the unit other paths than the host has."""
 _CREATED: Final = ("StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory", "ExecStartPre")
+"""Directives with which the start itself may create a path."""
 _ENDED_COMMAND: Final = re.compile(r"\{ path=(?P<path>.*?) ; .* ; ignore_errors=no ; .* ; status=(?P<status>\d+)")
 EXIT_CODES_OF_SYSTEMD: Final = range(200, 246)
+"""With these, systemd reports that it could not set up a command."""
+_EXIT_CHDIR: Final = 200
+_EXIT_EXEC: Final = 203
 _DENIAL: Final = re.compile(r"(?m)^(directory|owner|mode) (/.*)$")
 
 
 def require_startable(host: MemberHost) -> None:
-    """Raises Problem."""
+    """Test the unit's directives on its host. Raises Problem with those that would prevent a start."""
     machine = machine_of(host)
     report, files = _read_unit(host)
     if report["LoadState"] != "loaded":
@@ -64,9 +69,9 @@ def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None
             if key == "ExecStartPre" and status and status not in EXIT_CODES_OF_SYSTEMD:
                 # Its arguments may hold secrets.
                 return StartFault(cause="failed", path=ended["path"], source=host.service, key=key, exit_code=status)
-            if status == 200:
+            if status == _EXIT_CHDIR:
                 key, call = "WorkingDirectory", ("directory_fault", report["WorkingDirectory"].lstrip("!-") or "/")
-            elif status == 203:
+            elif status == _EXIT_EXEC:
                 call = ("program_fault", ended["path"])
             else:
                 continue
@@ -79,9 +84,8 @@ def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denia
     """Test paths with the user and the groups of the unit. Raises Problem."""
     report, _ = _read_unit(host)
     has_other_view = report["DynamicUser"] == "yes" or any(report[name] for name in _MAPPINGS)
-    is_privileged = "cap_dac" in report["AmbientCapabilities"] or re.search(
-        r"flags=[^;]*(privileged|setuid)", report["ExecStartEx"]
-    )
+    has_privileged_command = bool(re.search(r"flags=[^;]*(privileged|setuid)", report["ExecStartEx"]))
+    is_privileged = "cap_dac" in report["AmbientCapabilities"] or has_privileged_command
     if not report["User"] or has_other_view or is_privileged:
         return {}
     identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
@@ -90,6 +94,7 @@ def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denia
 
 
 def _unit_tests(report: unit.Report) -> Iterator[_Test]:
+    """Yield the tests for manual starts and stops, for required units, and for the user and the group."""
     for name in ("RefuseManualStart", "RefuseManualStop"):
         if report[name] == "yes":
             yield f"{name}=yes", ["false"]
@@ -109,6 +114,7 @@ def _path_tests(report: unit.Report, host: MemberHost) -> Iterator[_Test]:
 
 
 def _required_paths(report: unit.Report) -> Iterator[tuple[str, str, str]]:
+    """Yield each path that the start needs: its directive, the function of start.sh that tests it, and the path."""
     for line in (*report.lines["EnvironmentFiles"], *report.lines["EnvironmentFile"]):
         if line.endswith(" (ignore_errors=no)"):
             yield "EnvironmentFile", "has_match", line.removesuffix(" (ignore_errors=no)")
@@ -127,7 +133,10 @@ def _required_paths(report: unit.Report) -> Iterator[tuple[str, str, str]]:
 
 
 def _condition_tests(files: str, host: MemberHost) -> Iterator[_Test]:
-    """`systemctl show` does not print conditions. Of those that begin with `|`, one must hold."""
+    """Yield the tests for `Condition*` and `Assert*` in the unit's files, because `systemctl show` omits them.
+
+    Of those that begin with `|`, only one must hold.
+    """
     for kind in ("Condition", "Assert"):
         lines: list[str] = []
         # `ConditionPathExists=/data` adds a condition, and `ConditionPathExists=` removes all those before it.

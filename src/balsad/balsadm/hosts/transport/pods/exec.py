@@ -17,6 +17,7 @@ from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _SCRIPT: Final = load_script(__name__, "exec.sh")
 _SIGNALED: Final = 128
+"""A higher exit code means that a signal has ended the script."""
 _SHORT_S: Final = 30.0
 
 
@@ -68,6 +69,9 @@ def run_in_member(address: str, member: str, script: str) -> None:
 
 
 def locate_pod(ssh: str) -> tuple[StatefulSet, str]:
+    """Return the StatefulSet and the pod's name for an address `pod:NAMESPACE/NAME`. Raises Problem for any other
+    pod.
+    """
     namespace, _, name = ssh.removeprefix(POD_PREFIX).partition("/")
     statefulset = routes.selected()
     if statefulset is None or statefulset.namespace != namespace or not statefulset.pod_named_by(name):
@@ -76,5 +80,8 @@ def locate_pod(ssh: str) -> tuple[StatefulSet, str]:
 
 
 def not_a_member(ssh: str) -> Problem:
-    """`status` prints the command that scales the StatefulSet. Removing the member would need a quorum."""
+    """Build the refusal for a pod that is no replica of the selected StatefulSet.
+
+    `status` prints the command that scales the StatefulSet. Removing the member would need a quorum.
+    """
     return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2]).suggest(balsadm("status"))

@@ -1,4 +1,7 @@
-"""A held pod: its image has a tag that does not exist, so nothing runs in etcd's container."""
+"""A held pod: its image has a tag that does not exist, so nothing runs in etcd's container.
+
+`supervisors/statefulset/hold.py` stops a member in that way, because the pod keeps its node and its volume.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +24,14 @@ def is_held(pod: Resource) -> bool:
 
 
 def held_at(pod: Resource) -> str:
-    """Tells one hold of a pod from the next."""
+    """Return the time of the hold, which tells one hold of a pod from the next."""
     return str(pod["metadata"]["annotations"].get(_HELD_AT, ""))
 
 
 def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
-    """The repository stays the same, because admission policies often restrict it."""
+    """Build the patch that holds a pod. It changes only the tag, because admission policies often restrict the
+    repository.
+    """
     container = statefulset.container(pod)
     image = pod["metadata"]["annotations"][_IMAGE] if is_held(pod) else container["image"]
     held = re.sub(r":[^:/]*$", "", image.partition("@")[0]) + _TAG
@@ -34,6 +39,7 @@ def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
 
 
 def release_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
+    """Build the patch that gives a held pod its own image back."""
     return _patch(statefulset.container(pod), pod["metadata"]["annotations"][_IMAGE], {_IMAGE: None, _HELD_AT: None})
 
 

@@ -44,6 +44,7 @@ _DELETE_S: Final = 30
 _LINGER_S: Final = 60
 """`kubectl exec` may lose the end of the output if its command exits before that is read."""
 _COPIED: Final = ("nodeSelector", "tolerations", "imagePullSecrets", "serviceAccountName", "runtimeClassName")
+"""The fields of the member's pod that its helper gets too."""
 _SCRIPT: Final = load_script(__name__, "helper.sh")
 
 
@@ -82,11 +83,13 @@ class Helpers:
         self.image = statefulset.settings.get("helper-image", DEFAULT_IMAGE)
         self._process = secrets.token_hex(6)
         self._names: dict[tuple[str, bool], str] = {}
+        """The helpers' names, by the member's pod and whether they mount its data."""
         self._shells: dict[tuple[str, ...], ConnectionPool] = {}
         self._mutexes: dict[tuple[str, bool], threading.Lock] = defaultdict(threading.Lock)
         self._lasting: set[str] = set()
         """The IDs of containers that were seen to keep running."""
         self._silent_nodes: set[str] = set()
+        """The nodes whose kubelet has not accepted a helper, although Kubernetes may still list them as ready."""
         self.shared: set[str] = set()
         """The pods whose claims may be mounted while etcd runs."""
         self.written: set[str] = set()
@@ -109,6 +112,7 @@ class Helpers:
         )
 
     def lost_node(self, pod: Resource | None) -> str:
+        """Return the name of the pod's node if that does not respond, and otherwise an empty string."""
         node = "" if pod is None else str(pod["spec"].get("nodeName", ""))
         return node if node in self._silent_nodes else self._statefulset.lost_node(pod)
 
@@ -128,6 +132,7 @@ class Helpers:
         return False
 
     def _is_about_to_start(self, pod: Resource, status: Resource) -> bool:
+        """Whether the pod is being replaced, or is new and has yet to start its container."""
         if "deletionTimestamp" in pod["metadata"]:
             return True
         is_new = self._statefulset.age_s(pod["metadata"]["creationTimestamp"]) < 2 * CRASH_S
@@ -151,7 +156,7 @@ class Helpers:
                 time.sleep(POLL_S)
 
     def _running(self, name: str, with_data: bool) -> str:
-        """The name of a running helper."""
+        """Start a helper if necessary, wait until it runs, and return its name."""
         with self._mutexes[name, with_data]:
             began = time.monotonic()
             while True:
@@ -166,6 +171,7 @@ class Helpers:
                 time.sleep(POLL_S)
 
     def _find_or_create(self, name: str, with_data: bool) -> Resource:
+        """Return this process's helper if it still has the right node and claims, and otherwise create one."""
         if with_data and self.is_in_use(name):
             self._delete(f"{POD_LABEL}={name},{VOLUMES_LABEL},{_PROCESS_LABEL}={self._process}")
             raise FilesInUse(_address(self._statefulset, name), name)
@@ -188,7 +194,7 @@ class Helpers:
         return helper
 
     def _claims_to_mount(self, member: MemberPod) -> set[str]:
-        """Binding a claim fixes its node, which a plan must not do."""
+        """Select the member's claims. For a plan, only the bound ones: binding a claim would fix its node."""
 
         def is_bound(name: str) -> bool:
             claim = self._api.find(f"persistentvolumeclaims/{name}")
@@ -198,6 +204,7 @@ class Helpers:
         return claims if member.name in self.written else set(filter(is_bound, claims))
 
     def _failure(self, name: str, helper: Resource, state: Resource, waited_s: float) -> Problem | None:
+        """Return why a helper that does not run yet will not start; None if it is worth waiting longer."""
         detail, status = state.get("waiting") or state.get("terminated") or {}, helper["status"]
         if "terminated" in state or detail.get("reason") in (*PULL_ERRORS, "CreateContainerConfigError"):
             reason = (detail.get("message") or detail.get("reason", "-")).strip()
@@ -206,7 +213,8 @@ class Helpers:
         if node and status["phase"] == "Pending" and not state and waited_s > _ACCEPT_S:
             self._silent_nodes.add(node)
             return node_lost(self._statefulset, name, node)
-        if status["phase"] != "Failed" and waited_s < (_SCHEDULE_S if unschedulable else _START_S):
+        timeout_s = _SCHEDULE_S if unschedulable else _START_S
+        if status["phase"] != "Failed" and waited_s < timeout_s:
             return None
         reason = (unschedulable or status).get("message") or self._last_warning(helper)
         return VolumeUnreachable("helper-pending", self._statefulset, name, reason=reason.rstrip("."))
@@ -227,7 +235,10 @@ def helpers_for(statefulset: StatefulSet) -> Helpers:
 
 
 def create_missing_claims(member: MemberPod) -> None:
-    """With OrderedReady, Kubernetes creates neither a pod nor its claims while a lower pod is not ready."""
+    """Create the member's claims that do not exist, as the StatefulSet would.
+
+    With OrderedReady, Kubernetes creates neither a pod nor its claims while a lower pod is not ready.
+    """
     api, selected = member.statefulset.api, member.statefulset.resource["spec"]["selector"].get("matchLabels", {})
     for name, template in member.claim_templates.items():
         if api.find(f"persistentvolumeclaims/{name}") is None:
@@ -237,7 +248,7 @@ def create_missing_claims(member: MemberPod) -> None:
 
 
 def helper_manifest(member: MemberPod, image: str, process: str, claims: Collection[str] | None) -> Resource:
-    """It has none of the member's labels, so no Service or disruption budget counts it.
+    """Build a helper pod. It has none of the member's labels, so no Service or disruption budget counts it.
 
     Of the member's claims, it mounts `claims`, and an empty directory for each other one. With None, it has neither.
     """
@@ -282,7 +293,9 @@ def helper_manifest(member: MemberPod, image: str, process: str, claims: Collect
 
 
 def _volume_for_helper(volume: Resource, claims: Collection[str] | None) -> Resource | None:
-    """The data, and the certificates for `balsadm certs`; not the token of the service account."""
+    """Return the volume as a helper gets it, or None. It gets the data and the certificates, but no service account
+    token.
+    """
     if claim := volume.get("persistentVolumeClaim"):
         if claims is None:
             return None

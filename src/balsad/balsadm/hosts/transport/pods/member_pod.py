@@ -1,4 +1,7 @@
-"""`MemberPod`: a member's settings, files and volumes, as its pod defines them."""
+"""`MemberPod`: a member's settings, files and volumes, as its pod defines them.
+
+A *reference* names one entry of a Secret or a ConfigMap, such as `secret/NAME/KEY`.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +40,19 @@ class MemberPod:
         references: dict[str, str] = {}
         for item in self.container.get("envFrom", ()):
             if source := _source(item, "Ref"):
-                keys = self.statefulset.entries(source[0])
-                references |= {item.get("prefix", "") + key: f"{source[0]}/{key}" for key in keys}
+                resource, _ = source
+                keys = self.statefulset.entries(resource)
+                references |= {item.get("prefix", "") + key: f"{resource}/{key}" for key in keys}
         for item in self.container.get("env", ()):
             references.pop(item["name"], None)
             if source := _source(item.get("valueFrom", {}), "KeyRef"):
-                references[item["name"]] = f"{source[0]}/{source[1]['key']}"
+                resource, fields = source
+                references[item["name"]] = f"{resource}/{fields['key']}"
         return references
 
     @cached_property
     def environment(self) -> dict[str, str]:
-        """Without passwords, and without what is known only once the pod runs."""
+        """The container's variables, without passwords, and without those that are known only once the pod runs."""
         variables = {"HOSTNAME": self.name}
         for name, reference in self.references.items():
             source, _, key = reference.rpartition("/")
@@ -77,6 +82,7 @@ class MemberPod:
         return describe_server(settings, source=f"StatefulSet {self.statefulset.title}")
 
     def _flags(self) -> list[str]:
+        """Return etcd's flags, from the container's command line or from the shell script in it."""
         words = [_expand(word, self.environment) for key in ("command", "args") for word in self.container.get(key, ())]
         if not words or words[0].startswith("-"):
             return words
@@ -86,7 +92,7 @@ class MemberPod:
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
-        """Empty if they are determined when the pod starts."""
+        """Its advertised peer URLs, without those that are determined only when the pod starts."""
         return tuple(url for url in self.server.peer_urls if "$" not in url)
 
     @property
@@ -129,6 +135,7 @@ class MemberPod:
         return mounts
 
     def mount_of(self, path: str) -> Resource | None:
+        """Return the innermost mount that contains a path."""
         above = (mount for mount in self.mounts if f"{path}/".startswith(mount["mountPath"].rstrip("/") + "/"))
         return max(above, key=lambda mount: len(mount["mountPath"]), default=None)
 

@@ -30,29 +30,37 @@ def placement_of(member: MemberPod, *, mounts_claims: bool) -> Resource:
     affinity = dict(spec.get("affinity", {}))
     if not mounts_claims:  # anti-affinity works both ways, and would keep the members from its node
         return {"affinity": {name: rule for name, rule in affinity.items() if name == "nodeAffinity"}}
-    apart, constraints = affinity.get("podAntiAffinity", {}), spec.get("topologySpreadConstraints", ())
+
+    anti_affinity, constraints = affinity.get("podAntiAffinity", {}), spec.get("topologySpreadConstraints", ())
     # A spread constraint counts neither the other helpers nor this one, so it would allow one pod too many.
-    spread = [
+    spread_as_preferences = [
         {"weight": 100, "podAffinityTerm": {name: item[name] for name in ("labelSelector", "topologyKey")}}
         for item in constraints
         if _selects(item, member)
     ]
     affinity["podAntiAffinity"] = {
-        _REQUIRED: [new for term in apart.get(_REQUIRED, ()) for new in _extended(term, member)],
+        _REQUIRED: [extended for term in anti_affinity.get(_REQUIRED, ()) for extended in _extended(term, member)],
         _PREFERRED: [
-            item | {"podAffinityTerm": new}
-            for item in (*apart.get(_PREFERRED, ()), *spread)
-            for new in _extended(item["podAffinityTerm"], member)
+            item | {"podAffinityTerm": extended}
+            for item in (*anti_affinity.get(_PREFERRED, ()), *spread_as_preferences)
+            for extended in _extended(item["podAffinityTerm"], member)
         ],
     }
-    of_helpers = [_plain(item) | {"labelSelector": _helpers(member)} for item in constraints if _selects(item, member)]
-    others = [_plain(item) for item in constraints if not _selects(item, member)]
+
+    # A constraint that spreads the members now spreads their helpers.
+    helper_constraints = [
+        _plain(item) | {"labelSelector": _helpers(member)} for item in constraints if _selects(item, member)
+    ]
+    other_constraints = [_plain(item) for item in constraints if not _selects(item, member)]
     scheduler = {name: spec[name] for name in ("schedulerName",) if name in spec}
-    return {"affinity": affinity, "topologySpreadConstraints": [*others, *of_helpers], **scheduler}
+    return {"affinity": affinity, "topologySpreadConstraints": [*other_constraints, *helper_constraints], **scheduler}
 
 
 def _extended(term: Resource, member: MemberPod) -> list[Resource]:
-    """The member's own pod is exempt, because it must follow its volume to the helper's node."""
+    """Return the helper's terms for one anti-affinity term: it avoids the other members, and their helpers.
+
+    The member's own pod is exempt, because it must follow its volume to the helper's node.
+    """
     term = _plain(term)
     if not _selects(term, member):
         return [term]
@@ -62,15 +70,18 @@ def _extended(term: Resource, member: MemberPod) -> list[Resource]:
 
 
 def _helpers(member: MemberPod) -> Resource:
+    """Return the selector of this StatefulSet's helpers that mount claims."""
     return {"matchLabels": {VOLUMES_LABEL: member.statefulset.resource["metadata"]["uid"]}}
 
 
 def _without(selector: Resource, label: str, value: str) -> Resource:
+    """Narrow a selector to the pods that lack this value of a label."""
     exemption = {"key": label, "operator": "NotIn", "values": [value]}
     return selector | {"matchExpressions": [*selector.get("matchExpressions", ()), exemption]}
 
 
 def _plain(rule: Resource) -> Resource:
+    """Remove the fields of a rule that refer to the pod's own labels."""
     return {name: value for name, value in rule.items() if name not in _FROM_OWN_LABELS}
 
 
