@@ -29,13 +29,13 @@ _FORMAT: Final = 1
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettledRecord:
     revision: int
-    """Of the cluster when the record was written. It does not apply to data that is behind that."""
+    """The cluster's revision when the record was written. The record does not apply to data that is behind that."""
     rebuilt_at: int | None = None
     """The revision at which balsadm has started this cluster, above all that it knew of the earlier one."""
     source_revision: int | None = None
     """The revision of that rebuild's source. A record without it gives up every copy below `rebuilt_at`."""
     marks: tuple[str, ...] = ()
-    """Of the copies that the operator has declined or merged."""
+    """The fingerprints (`DataCopy.mark`) of the copies that the operator has declined or merged."""
     earlier_marks: tuple[str, ...] = ()
     """The marks of the data that the rebuild has replaced. They may include that of its source."""
     rebuild: RebuildRecord | None = None
@@ -49,7 +49,7 @@ class SettledRecord:
 
 
 def parse_record(text: str) -> SettledRecord | None:
-    """None if it is damaged or of a later format, so that the operator is asked again."""
+    """Decode a record. None if it is damaged or of a later format, so that the operator is asked again."""
     try:
         fields = json.loads(text)
         if fields["format"] != _FORMAT:
@@ -72,12 +72,13 @@ class DataOrigin:
 
 
 def read_origin(host: MemberHost) -> DataOrigin | None:
-    """None if the member has no data."""
+    """Read when and how a member got its data; None if it has none."""
     wal_dir = host.wal_dir or f"{host.data_dir}/member/wal"
     return parse_origin(machine_of(host).run(_SCRIPT.call("read_origin", host.data_dir, wal_dir, _record_path(host))))
 
 
 def parse_origin(output: str) -> DataOrigin | None:
+    """Parse the script's lines `KIND VALUE`: the record, and the times `born`, `modified`, `changed` and `restored`."""
     times: dict[str, list[float]] = defaultdict(list)
     record = None
     for line in output.split("\n"):

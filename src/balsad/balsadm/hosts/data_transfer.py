@@ -62,8 +62,9 @@ class HostWork:
         return supervisor_of(self.host).is_placed(self.stamp)
 
     def stop_again(self) -> None:
-        """Stop the member unless its data is already replaced. A reboot since the first stop may have started it
-        again.
+        """Stop the member unless its data is already replaced.
+
+        A reboot since the first stop may have started it again.
         """
         # An operator's own `stop` command may fail for a member that does not run.
         with suppress(FilesInUse):
@@ -87,9 +88,7 @@ class HostWork:
         return () if process is None else process.endpoints
 
     def write_files(self, archive: str, directory: str) -> None:
-        """Write the archive of the new data and its script to a local directory, for the operator to copy to the
-        host.
-        """
+        """Write the new data's archive and its script to a local directory, for the operator to copy to the host."""
         make_private_directory(directory)
         target = os.path.join(directory, archive_name(self.name))
         with open(archive, "rb") as source, create_private(target) as copy:

@@ -1,6 +1,7 @@
-"""The files of a defragmentation. All functions raise Problem.
+"""Manages the files of a defragmentation on a member's host: its space, its final rename, and abandoned copies.
 
-etcd leaves `member/snap/db.tmp*` behind when the disk fills during the copy, and removes it only at its next start.
+etcd leaves `member/snap/db.tmp*` behind when the disk fills during the copy, and removes it only at its next
+start. All functions raise Problem.
 """
 
 from __future__ import annotations
@@ -44,5 +45,5 @@ def durable_defragmentation(host: MemberHost | None) -> Iterator[None]:
 
 
 def remove_abandoned_copies(host: MemberHost) -> list[str]:
-    """Remove those that no process has open, and return their paths."""
+    """Remove the temporary db files that no process has open, and return their paths."""
     return machine_of(host).run(_SCRIPT.call("remove_abandoned", data=host.data_dir)).splitlines()

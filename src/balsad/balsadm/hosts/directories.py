@@ -47,9 +47,7 @@ def mount_options(machine: Machine, path: str) -> list[str]:
 
 
 def locate(machine: Machine, path: str) -> str:
-    """Identify a directory by a text that is equal only for the same directory of the same machine; empty if
-    unknown.
-    """
+    """Return a text that is equal only for the same directory of the same machine; empty if that is unknown."""
     return machine.run(_SCRIPT.call("locate_directory", path))
 
 

@@ -84,8 +84,9 @@ def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
 
 
 def file_size(machine: Machine, path: str) -> int:
-    """Return the size in bytes; 0 for a file that is missing or cannot be looked up. `read_error` distinguishes
-    them.
+    """Return the size in bytes; 0 for a file that is missing or cannot be looked up.
+
+    `read_error` distinguishes them.
     """
     return int(machine.run(_SCRIPT.call("file_size", path)))
 

@@ -48,7 +48,7 @@ def script_name(name: str) -> str:
 
 
 def write_script(host: MemberHost, directory: str, stamp: str) -> None:
-    """NAME.sh, beside the host's archive. Both are synced. Raises OSError."""
+    """Write NAME.sh beside the host's archive, and sync both. Raises OSError."""
     path = os.path.join(directory, script_name(host.name))
     with open(path, "w") as file:
         file.write(script(host, stamp))

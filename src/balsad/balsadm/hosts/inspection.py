@@ -144,8 +144,7 @@ def start_of(member: Installation, settings: Mapping[str, str], *, runs: bool = 
 
 
 class _Inspection:
-    """One inspection. `run` surveys the host, selects the member's servers, confirms the data and sets the
-    supervisor.
+    """One inspection. `run` surveys the host, selects the member's servers, confirms the data and sets the supervisor.
 
     A host's survey has a server twice if it runs: as a *process* (with a `pid`), and as the *stored* settings of
     its unit, manifest or container. `configured` is the host as the cluster file describes it, and `has_commands`
@@ -282,8 +281,9 @@ class _Inspection:
         return not is_described and not self._by_wal()
 
     def _single(self, servers: Sequence[EtcdServer]) -> EtcdServer | None:
-        """Return the one server that these entries describe, or None without any. Raises Problem if they are
-        several.
+        """Return the one server that these entries describe, or None without any.
+
+        Raises Problem if they are several.
         """
         if len({(server.data_dir, server.unit, server.manifest, server.container) for server in servers}) > 1:
             for server in servers:
@@ -292,9 +292,7 @@ class _Inspection:
         return next(iter(servers), None)
 
     def _next_start(self, running: EtcdServer | None, matches: Sequence[EtcdServer]) -> EtcdServer | None:
-        """Select the stored settings with which the member would start: those that started its process, if there are
-        any.
-        """
+        """Select the stored settings of the member's next start: if possible, those that started its process."""
         host, candidates = self.configured, [server for server in matches if not server.pid]
         if running is not None:
             if origin := next((server for server in self.survey.servers if server.is_origin_of(running)), None):
@@ -363,8 +361,9 @@ class _Inspection:
             raise self._refusal(obstacle.id, **obstacle.facts | {"command": command})
 
     def _refuse_masked(self, kind: type[Problem]) -> None:
-        """Raise `kind` if the member's unit is masked. systemd shows no settings for it, so it looks like a missing
-        one.
+        """Raise `kind` if the member's unit is masked.
+
+        systemd shows no settings for it, so it looks like a missing one.
         """
         host, running = self.result.host, self.result.running
         masked, service = self.survey.masked_units, host.service
@@ -396,8 +395,9 @@ class _Inspection:
         return self._with_service(host, stored)
 
     def _with_service(self, host: MemberHost, stored: EtcdServer) -> MemberHost:
-        """Add the unit or the commands that control the member. A container that a unit runs is controlled by that
-        unit.
+        """Add the unit or the commands that control the member.
+
+        A container that a unit runs is controlled by that unit.
         """
         name = stored.unit or (host.service if "service" in self.settings else "")
         units = (server for server in self.survey.servers if not server.pid and not server.container)

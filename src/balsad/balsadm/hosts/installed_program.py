@@ -97,8 +97,9 @@ def _is_known_and_older(series: tuple[int, ...], other: tuple[int, ...]) -> bool
 
 
 def require_program(installation: Installation) -> Release | None:
-    """Return the release of the member's next start; None if that is unknown. Raises Problem if its program is
-    missing.
+    """Return the release of the member's next start; None if that is unknown.
+
+    Raises Problem if its program is missing.
     """
     release, stored, host = installed_release(installation), installation.stored, installation.host
     if stored is None or not has_program_on_host(installation):

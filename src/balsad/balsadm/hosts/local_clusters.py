@@ -152,8 +152,9 @@ def _are_peers(first: InstalledMember, second: InstalledMember) -> bool:
 
 
 def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]:
-    """Find the stopped members whose port a running non-peer holds. A container may have its own network, and is
-    skipped.
+    """Find the stopped members whose port a running non-peer holds.
+
+    A container may have its own network, and is skipped.
     """
     on_host = [member for member in members if not member.is_in_container]
     for member in (member for member in on_host if not member.is_running):

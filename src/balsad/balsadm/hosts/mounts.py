@@ -48,8 +48,9 @@ class MountCheck:
 
 
 def check_mounts(host: MemberHost, *, timeout_s: float = CALL_S) -> MountCheck:
-    """Find the missing mounts for `host.data_dir` and `host.wal_dir`, which need not exist. Changes and raises
-    nothing.
+    """Find the missing mounts for `host.data_dir` and `host.wal_dir`, which need not exist.
+
+    Changes and raises nothing.
     """
     try:
         return _ask_host(host, timeout_s)

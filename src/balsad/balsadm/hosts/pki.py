@@ -49,8 +49,9 @@ def host_time_s(machine: Machine) -> int:
 
 
 def public_key_pem(machine: Machine, path: str) -> str | None:
-    """Return the public half of a private key. Empty if that is missing, unreadable or encrypted; None without
-    openssl.
+    """Return the public half of a private key.
+
+    Empty if that is missing, unreadable or encrypted; None without openssl.
     """
     printed = machine.run(_SCRIPT.call("print_public_key", path))
     return None if printed == "no-openssl" else printed

@@ -39,8 +39,9 @@ class Process:
     """The directory of that database, as the process sees it."""
 
     def describe(self, probe: Probe, mounts: Mapping[str, str]) -> EtcdServer:
-        """Build the server, with its config file. `mounts` translate the paths of its container to those of the
-        host.
+        """Build the server, with its config file.
+
+        `mounts` translate the paths of its container to those of the host.
         """
         settings = replace(self.settings, mounts=mounts)
         if path := settings.config_path:

@@ -116,8 +116,9 @@ def _addresses(urls: Sequence[str]) -> list[_Address]:
 
 
 def _serves(listeners: Sequence[_Address], name: str, port: int) -> bool:
-    """Whether one of the listeners gets connections to this host and port. A name may resolve to any of the
-    addresses.
+    """Whether one of the listeners gets connections to this host and port.
+
+    A name may resolve to any of the addresses.
     """
     wanted = _ip_address(name)
     bound = [_ip_address(listen_host) for listen_host, listen_port in listeners if listen_port == port]

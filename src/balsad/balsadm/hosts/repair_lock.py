@@ -23,9 +23,7 @@ _SCRIPT: Final = PATHS + load_script(__name__, "repair_lock.sh")
 
 
 class LockState(NamedTuple):
-    """The holder's text, which is empty without a lock, and the time and age of its last renewal by the store's
-    clock.
-    """
+    """The holder's text (empty without a lock), and the time and age of its last renewal by the store's clock."""
 
     text: str = ""
     renewed_at: int = 0

@@ -101,8 +101,7 @@ def uploading(hosts: Sequence[MemberHost], stamp: str, db_id: str = "") -> Itera
 
 
 class Upload:
-    """Streams one file to several hosts, with a thread and a bounded queue for each. Call `write`, and then
-    `commit`.
+    """Streams one file to several hosts, with a thread and a bounded queue for each. Call `write`, and then `commit`.
 
     The slowest host sets the pace, so only a few blocks are in memory. An empty block ends a queue. `programs`
     has each host's checksum program.

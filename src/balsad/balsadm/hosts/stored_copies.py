@@ -43,6 +43,7 @@ _CALL_MARGIN_S: Final = 10
 _RECORD: Final = re.compile(r"^([a-z]+)(?::(\S+))? (\d+) (\d+) (/.*)$", re.MULTILINE)
 _LIKELY_NAME: Final = re.compile(r"(?i)etcd|snap|on-demand|member|\.db\b|/db[^/]*$")
 _SNAPSHOT_NAME: Final = re.compile(r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip|age|gpg|enc))*$")
+_CONTENT_KINDS: Final = ("directory", "db", "packed", "opaque", "other")
 _PAGE_BYTES: Final = 4096
 _HASH_BYTES: Final = 32
 """`etcdctl snapshot save` appends a SHA-256 digest to the pages."""
@@ -215,7 +216,7 @@ def _interleaved(files: Sequence[StoredFile]) -> list[StoredFile]:
     groups = defaultdict(list)
     for file in files:
         groups[file.path.split("/")[1]].append(file)
-    return [file for turn in zip_longest(*groups.values()) for file in turn if file is not None]
+    return [file for one_of_each in zip_longest(*groups.values()) for file in one_of_each if file is not None]
 
 
 def _is_likely(file: StoredFile) -> bool:
@@ -228,8 +229,7 @@ def _is_likely(file: StoredFile) -> bool:
 
 
 def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) -> HostListing:
-    """Read the content and the owners of the selected files, and sort them into directories, snapshots and skipped
-    ones.
+    """Read the content and owners of the selected files, and classify them as directories, snapshots or skipped.
 
     The content of a file is `db`, `packed` (an archive with a database), `opaque` (an archive that the host
     cannot open) or `other`. An *irregular* path is a link or a special file inside a directory.
@@ -238,9 +238,7 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
     for file in selected:
         arguments += [_LIKELY_SCAN_BYTES if _LIKELY_NAME.search(file.path) else _OTHER_SCAN_BYTES, file.path]
     records = _run(host, deadline_s, "examine_all", *arguments)
-    contents = {
-        record.path: kind for kind in ("directory", "db", "packed", "opaque", "other") for record in records[kind]
-    }
+    contents = {record.path: kind for kind in _CONTENT_KINDS for record in records[kind]}
     finished = {record.path for record in records["end"]}
     irregular = [record.path for record in (*records["irregular"], *records["name"])]
     skipped = [Skipped(path, SkipReason.IRREGULAR) for path in irregular]
@@ -255,7 +253,8 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
         elif owner and any(_is_foreign_link(writer, records["trusted"]) for writer in writers):
             skipped.append(Skipped(file.path, SkipReason.IRREGULAR))
         elif content == "directory":
-            if not any(path.startswith(f"{file.path}/") for path in irregular):
+            has_irregular_entry = any(path.startswith(f"{file.path}/") for path in irregular)
+            if not has_irregular_entry:
                 directories.append(file)
             elif {f"{file.path}/snap", f"{file.path}/snap/db"}.isdisjoint(irregular):  # its db file is still usable
                 snapshots.append(replace(file, path=f"{file.path}/snap/db"))

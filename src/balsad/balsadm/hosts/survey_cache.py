@@ -30,6 +30,7 @@ class HostSurveys:
     _locks: dict[str, threading.Lock] = field(default_factory=dict)
 
     def get(self, host: MemberHost, with_containers: bool, take: Callable[[], HostSurvey]) -> HostSurvey:
+        """Return the host's survey, and call `take` only if there is none yet."""
         key = (host.ssh, host.service.removesuffix(".service"), with_containers)
         with self._locks.setdefault(host.ssh, threading.Lock()):  # members that share a host are inspected at once
             if key not in self.taken:

@@ -134,8 +134,8 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
     if process is None:
         return UsageReport(is_running=False)
     name, started_s = process[1], int(process[2]) / _TICKS_PER_S
-    host: dict[str, str] = dict(re.findall(r"(\w+):\s+(\S+)", text["host"]))
-    allowed, online = _cpus(host.get("Cpus_allowed_list", "")), _cpus(text["online"])
+    host_fields: dict[str, str] = dict(re.findall(r"(\w+):\s+(\S+)", text["host"]))
+    allowed, online = _cpus(host_fields.get("Cpus_allowed_list", "")), _cpus(text["online"])
     cpu_groups, memory_groups = _cgroups(text["cgroup"], "cpu"), _cgroups(text["cgroup"], "memory")
     quota_cores, throttled_s = min(_quotas(cpu_groups), default=(0.0, 0.0))
     used, limit = max(_memory_limits(memory_groups), key=_used_share, default=(0, 0))
@@ -145,14 +145,15 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
         quota_cores=quota_cores,
         memory_limit=limit,
         memory_used=used,
-        host_memory=1024 * int(host.get("MemTotal", 0)),
-        host_available=1024 * int(host.get("MemAvailable") or host.get("MemTotal") or 0),
+        host_memory=1024 * int(host_fields.get("MemTotal", 0)),
+        host_available=1024 * int(host_fields.get("MemAvailable") or host_fields.get("MemTotal") or 0),
         has_cgroup=bool(cpu_groups and memory_groups),
         uptime_s=round(max(0.0, float(text["uptime"].partition(" ")[0] or 0) - started_s)),
         was_killed="kills" in sections and _was_killed(text, memory_groups, name, started_s),
         snapshot_index=max((int(index, 16) for index in snapshots), default=0),
         volumes=tuple(_volumes(sections, text["volumes"], database, wal_dir)),
     )
+    # The shell's `times` prints durations such as `0m0.012s`.
     cost_s = sum(60 * int(minutes) + float(rest) for minutes, rest in re.findall(r"(\d+)m(\d+\.?\d*)", text["cost"]))
     report = UsageReport(is_running=True, usage=usage, throttled_s=throttled_s, cost_s=cost_s)
     if not text["listing"].endswith("works"):
@@ -221,13 +222,14 @@ def _was_killed(text: Mapping[str, str], groups: Sequence[_Cgroup], name: str, s
     if not groups:
         return False
     own, path = groups[0], groups[0]["path"]
-    for at, killed_path, killed_name in _KILL.findall(text["kills"]):
+    for killed_at, killed_path, killed_name in _KILL.findall(text["kills"]):
         # Each container of a pod has a new cgroup. A cgroup namespace hides the beginning of a path.
         is_same_pod = "kubepods" in path and os.path.dirname(killed_path).endswith(os.path.dirname(path))
-        is_before = -_CLOCK_DRIFT_S <= started_s - int(at) <= _RESTART_DELAY_S
-        if killed_name == name and is_before and (is_same_pod or killed_path.endswith(path)):
+        is_shortly_before_start = -_CLOCK_DRIFT_S <= started_s - int(killed_at) <= _RESTART_DELAY_S
+        if killed_name == name and is_shortly_before_start and (is_same_pod or killed_path.endswith(path)):
             return True
-    return any(_memory_limits([own])) and _count(own, "memory.events:oom_kill", "memory.oom_control:oom_kill") > 0
+    has_own_limit = any(_memory_limits([own]))
+    return has_own_limit and _count(own, "memory.events:oom_kill", "memory.oom_control:oom_kill") > 0
 
 
 # ---- volumes
@@ -235,8 +237,8 @@ def _was_killed(text: Mapping[str, str], groups: Sequence[_Cgroup], name: str, s
 
 def _volumes(sections: Mapping[str, Mapping[str, str]], listed: str, database: str, wal_dir: str) -> Iterator[Volume]:
     """Yield the volume of the database, and that of the WAL if it is another one. `listed` has their block counts."""
-    devices: dict[str, str] = {}
-    parts: dict[str, dict[str, int]] = defaultdict(dict)
+    devices: dict[str, str] = {}  # by path
+    parts: dict[str, dict[str, int]] = defaultdict(dict)  # by device: the bytes of each of VOLUME_PARTS
     for part in VOLUME_PARTS:
         named = re.findall(r"(?m)^(\d+) (.*)", sections.get("devices", {}).get(part, ""))
         devices |= {path: device for device, path in named}

@@ -32,8 +32,9 @@ class FileChange:
 
     @classmethod
     def between(cls, path: str, old: str | None, new: str, *, template: str = "") -> FileChange:
-        """Describe the change from `old` to `new`. For a new file, `old` is None, or else the text of its
-        `template`.
+        """Describe the change from `old` to `new`.
+
+        For a new file, `old` is None, or else the text of its `template`.
         """
         before, after = (old or "").splitlines(keepends=True), new.splitlines(keepends=True)
         opcodes = difflib.SequenceMatcher(None, before, after, autojunk=False).get_opcodes()

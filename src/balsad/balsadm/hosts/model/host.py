@@ -77,8 +77,9 @@ class MemberHost:
         return self.over_ssh(f"sudo {command}" if self.uses_sudo else command)
 
     def over_ssh(self, command: str, *, is_quoted: bool = False) -> str:
-        """Return the command that runs a shell command on the host. `is_quoted` quotes it even if it has no special
-        character.
+        """Return the command that runs a shell command on the host.
+
+        `is_quoted` quotes it even if it has no special character.
         """
         if not self.ssh:
             return command

@@ -156,9 +156,7 @@ class CommandSupervisor(ShellSupervisor):
         return read_start_command(self.host)
 
     def data_user(self, member: Installation, survey: HostSurvey) -> str:
-        """Return the user of the member's process, else that of its unit, else the ssh user or the last recorded
-        one.
-        """
+        """Return the user of the member's process, else of its unit, else the ssh user or the last recorded one."""
         if not self.host.start:
             return super().data_user(member, survey)
         if member.running is not None and member.running.user:
@@ -173,9 +171,7 @@ class CommandSupervisor(ShellSupervisor):
         return recorded
 
     def _keeps_user(self, member: Installation) -> bool:
-        """Whether the server runs as the ssh user: the start command starts it directly, and does not change the
-        user.
-        """
+        """Whether the server runs as the ssh user, because the start command starts it without a change of user."""
         if not self.host.start or _is_defined(member):
             return super()._keeps_user(member)
         text = re.sub(r"(?m)^\s*#.*", "", _start_text(self.host))

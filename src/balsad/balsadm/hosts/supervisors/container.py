@@ -173,16 +173,13 @@ def container_of_unit(probe: Probe, unit: EtcdServer) -> Container | None:
     """The container that a unit's `docker run` would create, without the defaults of its image."""
     if unit.settings is None or not unit.settings.runs_container or unit.settings.command[1:2] != ["run"]:
         return None
-    runtime, _, *words = unit.settings.command
-    options: dict[str, list[str]] = defaultdict(list)
-    while len(words) > 1 and words[0].startswith("-"):
-        name, equals, value = words.pop(0).partition("=")
-        takes_next_word = not equals and not _SWITCH.fullmatch(name) and not words[0].startswith("-")
-        options[_LONG_OPTIONS.get(name, name)].append(words.pop(0) if takes_next_word else value)
+    runtime, _, *run_arguments = unit.settings.command
+    options, words = _split_run_options(run_arguments)
     has_unparsed_mounts = bool(options.keys() & {"--mount", "--volumes-from", "--tmpfs"})
     if not words or has_unparsed_mounts:
         return None
-    lines = [line.lstrip() for text in probe.read(*options["--env-file"]).values() for line in text.splitlines()]
+    env_files = probe.read(*options["--env-file"])
+    lines = [line.lstrip() for text in env_files.values() for line in text.splitlines()]
     volumes = [volume.split(":") for volume in options["--volume"] if ":" in volume]  # SOURCE:TARGET[:OPTIONS]
     image, *arguments = words
     return Container(
@@ -199,6 +196,17 @@ def container_of_unit(probe: Probe, unit: EtcdServer) -> Container | None:
         is_temporary=True,
         is_stopped=unit.is_stopped,
     )
+
+
+def _split_run_options(arguments: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
+    """Split the arguments of `docker run` into each option's values, and the image with its arguments."""
+    words = list(arguments)
+    options: dict[str, list[str]] = defaultdict(list)
+    while len(words) > 1 and words[0].startswith("-"):
+        name, equals, value = words.pop(0).partition("=")
+        takes_next_word = not equals and not _SWITCH.fullmatch(name) and not words[0].startswith("-")
+        options[_LONG_OPTIONS.get(name, name)].append(words.pop(0) if takes_next_word else value)
+    return options, words
 
 
 def _numeric_user(user: str) -> str:

@@ -58,8 +58,9 @@ class ShellSupervisor(Supervisor):
         return machine_of(self.host)
 
     def _processes(self) -> list[EtcdServer]:
-        """List the member's process, or else all on the host. A full survey is made only to translate a container's
-        paths.
+        """List the member's process, or else all on the host.
+
+        A full survey is made only to translate a container's paths.
         """
         probe = Probe(machine_of(self.host)).ask(process_questions())
         processes = list(read_processes(probe))

@@ -215,9 +215,7 @@ class _Exchange:
         self._drop(end + len(self._boundary))
 
     def read_into(self, buffer: Any) -> int:
-        """Copy the next bytes of the present part, and return their number: 0 at the boundary, which `skip_part`
-        passes.
-        """
+        """Copy the next bytes of this part, and return their number: 0 at the boundary, which `skip_part` passes."""
         while (end := self._find_boundary()) < 0 and len(self.pending) <= len(self._boundary):
             self._receive()
         size = min(len(buffer), end if end >= 0 else len(self.pending) - len(self._boundary))

@@ -116,8 +116,9 @@ class Logins:
             return False
 
     def master(self, address: str, timeout_s: float = LOGIN_S) -> Master | None:
-        """Log in to a host unless that is done, and return the shared connection. Raises LoginError, Interrupted,
-        OSError.
+        """Log in to a host unless that is done, and return the shared connection.
+
+        Raises LoginError, Interrupted, OSError.
 
         Returns None for an ssh that cannot share connections.
         """
@@ -139,9 +140,7 @@ class Logins:
         return master
 
     def _resolve(self, address: str) -> list[SshDestination]:
-        """List the destinations to try for an address, those of an account that has already logged in somewhere
-        first.
-        """
+        """List the destinations to try for an address. Those of an account that has logged in before come first."""
         key = address, os.environ.get("PATH", "")  # which selects the ssh
         if key not in self._candidates:
             ATTENDANCE.at_end(self._forget)
@@ -150,17 +149,17 @@ class Logins:
         return sorted(self._candidates[key], key=lambda destination: destination.account not in working)
 
     def _destinations(self, account: Account, address: str) -> list[SshDestination]:
-        """List one account's destinations for an address: its alias in ~/.ssh/config, if one fits, and the address
-        itself.
+        """List one account's destinations for an address: a fitting alias in ~/.ssh/config, or the address itself.
 
         Behind another jump host, a private address is another machine. So an alias must fit the earlier logins.
         """
         if (plain := resolve(account, address)) is None:
             return []
         proxies = {destination.proxy for destination in list(self._by_address.values())}
-        is_first = not proxies and address in ATTENDANCE.named_hosts
+        is_first_named_host = not proxies and address in ATTENDANCE.named_hosts
+        known_proxies = {plain.proxy, *proxies}
         aliases = [
-            alias for alias in aliases_of(account, address) if is_first or alias.proxy in {plain.proxy, *proxies}
+            alias for alias in aliases_of(account, address) if is_first_named_host or alias.proxy in known_proxies
         ]
         if len(aliases) != 1:
             return [plain]
@@ -175,8 +174,9 @@ class Logins:
         self._trials = TrialLogins()
 
     def _first_accepted(self, candidates: list[SshDestination], timeout_s: float) -> Master:
-        """Try all candidates without a prompt, and then with one. Raises the most informative failure if none is
-        accepted.
+        """Try all candidates without a prompt, and then with one.
+
+        Raises the most informative failure if none is accepted.
         """
         failures: dict[SshDestination, LoginError | Interrupted] = {}
         unreachable = set()
@@ -220,9 +220,7 @@ class Logins:
         return master
 
     def _connect(self, destination: SshDestination, timeout_s: float, may_prompt: bool, jumps: int) -> Master:
-        """Return the open master of a destination, or open it: first that of its jump host, through at most `jumps`
-        hops.
-        """
+        """Return a destination's master. If necessary, open it, after those of up to `jumps` jump hosts."""
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
             if login.failure is not None:
@@ -274,7 +272,8 @@ class Logins:
                         login.sudo_error = "" if password else login.sudo_error
                         return
                     reason = describe_failure(done.code, "", done.errors.rpartition("\n")[2])
-                    if not re.search(r"(?i)incorrect|try again|authentication failed", done.errors):
+                    is_wrong_password = re.search(r"(?i)incorrect|try again|authentication failed", done.errors)
+                    if not is_wrong_password:
                         break
                     reason = "sudo: incorrect password"
             login.failure = SudoError(destination, reason, has_prompted=True)
@@ -317,8 +316,9 @@ def _typed_ssh(destination: SshDestination) -> list[str]:
 
 
 def refusal_of(error: LoginError) -> Refusal | None:
-    """Describe a failed login as a refusal, with a test for the operator's own shell. None if the host has not
-    responded.
+    """Describe a failed login as a refusal, with a test for the operator's own shell.
+
+    None if the host has not responded.
     """
     destination = error.destination
     sudo, ssh = _typed_sudo(destination), _typed_ssh(destination)

@@ -229,8 +229,9 @@ def machine_of(host: MemberHost) -> Machine:
 
 
 def on_all(hosts: Sequence[T], action: Callable[[T], R]) -> list[R]:
-    """Call `action` for all hosts at the same time, and return the results. Raises the first error, once all have
-    ended.
+    """Call `action` for all hosts at the same time, and return the results.
+
+    Raises the first error, once all have ended.
     """
     with ThreadPoolExecutor(max(1, len(hosts))) as pool:
         futures = [pool.submit(copy_context().run, action, host) for host in hosts]

@@ -97,8 +97,9 @@ class SshDestination:
 
     @property
     def overrides(self) -> list[str]:
-        """The options that undo settings which keep a command from running. Only those in use: an old ssh rejects
-        unknown ones.
+        """The options that undo settings which keep a command from running.
+
+        Only those in use: an old ssh rejects unknown ones.
         """
         return [
             f"-o{name}={value}"
@@ -107,8 +108,9 @@ class SshDestination:
         ]
 
     def command(self, *options: str) -> list[str]:
-        """Return the ssh command line. These options come first, because ssh uses the first value that an option is
-        given.
+        """Return the ssh command line.
+
+        These options come first, because ssh uses the first value that an option is given.
         """
         return ["ssh", *options, *self.options, "--", self.name]
 

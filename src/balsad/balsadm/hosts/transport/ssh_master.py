@@ -63,8 +63,9 @@ class Master:
         return os.path.exists(self._socket)
 
     def open(self, options: Sequence[str], timeout_s: float, *, may_prompt: bool) -> None:
-        """Log in, and wait for the control socket. A master of the operator's own is used instead. Raises
-        LoginError, OSError.
+        """Log in, and wait for the control socket.
+
+        A master of the operator's own is used instead. Raises LoginError, OSError.
         """
         destination, null = self.destination, subprocess.DEVNULL
         if (operators_socket := destination.settings.get("controlpath")) and self._control(
@@ -84,11 +85,13 @@ class Master:
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         self._cleanups.callback(_end, process)
+
         command = [*_WATCHDOG, str(process.pid), self._directory]
         launch = destination.account.launch()
         self._cleanups.callback(
             _end, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=null, stderr=null, **launch)
         )
+
         deadline = time.monotonic() + timeout_s
         while not self.is_open:
             if (code := process.poll()) is not None:
@@ -166,9 +169,7 @@ class Master:
         return ["ssh", f"-oProxyCommand={proxy}", "-p", destination.port, *options, "--", destination.name]
 
     def _cipher(self) -> list[str]:
-        """Return the option that prefers the fast cipher, unless the operator's configuration has chosen another
-        order.
-        """
+        """Return the option that prefers the fast cipher, unless the operator has configured another order."""
         ciphers = self.destination.settings.get("ciphers", "").split(",")
         if ciphers[0] != _DEFAULT_CIPHER or _FAST_CIPHER not in ciphers:
             return []

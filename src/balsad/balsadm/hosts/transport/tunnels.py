@@ -48,8 +48,9 @@ class SshTunnels:
         """When each port was last seen to be open from its own host, and at which address there."""
 
     def are_needed(self, endpoints: Sequence[Address]) -> bool:
-        """Whether no endpoint accepts a direct connection, and ssh could provide a tunnel. Returns at the first that
-        accepts.
+        """Whether no endpoint accepts a direct connection, and ssh could provide a tunnel.
+
+        Returns at the first that accepts.
         """
         ATTENDANCE.named_hosts = frozenset(host for host, _ in endpoints)
         if not all(host and port and not is_loopback(host) for host, port in endpoints):
@@ -156,8 +157,9 @@ class SshTunnels:
         return ""
 
     def _ssh_name(self, host: str) -> str:
-        """Return the host's ssh destination. Empty for this machine, and for one that the cluster file may know by
-        another name.
+        """Return the host's ssh destination.
+
+        Empty for this machine, and for one that the cluster file may know by another name.
         """
         from balsad.balsadm.hosts.transport.ssh import ssh_to
 

@@ -182,8 +182,10 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
 
 
 def with_divergent_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    """Compare the members whose hashes differ. One that has keys of its own is a second cluster, and is not simply
-    replaced."""
+    """Compare the members whose hashes differ.
+
+    One that has keys of its own is a second cluster, and is not simply replaced.
+    """
     if any(copy.relation is Relation.CURRENT and copy.name in facts.divergent for copy in facts.copies):
         facts = with_copies(sources, facts, visits, uses_ssh=True)  # they were compared with the wrong side
     search = CopySearch(sources, facts, visits)

@@ -254,7 +254,12 @@ def _remedy(link: BrokenLink, node: Node | None, facts: Facts, texts: Texts) -> 
         return balsadm("recover member", name, "--peer-url", url)
     if link.cause is Cause.OTHER_PEER_URL and facts.has_quorum:
         return chain(balsadm("member remove", node.id, "--gone"), balsadm("recover member", name, "--peer-url", url))
-    supervisor = supervisor_of(node.host)
+    return _restart_advice(link, node, node.host, facts, texts)
+
+
+def _restart_advice(link: BrokenLink, node: Node, host: MemberHost, facts: Facts, texts: Texts) -> Advice:
+    """Return the command that makes the node's server use its corrected settings."""
+    supervisor = supervisor_of(host)
     if node.serves:  # `balsadm restart` needs the member's client URL
         restart = supervisor.restart_command() if link.cause in _OF_CLIENT_URLS else ""
         return restart or balsadm("restart", node.name)
@@ -262,8 +267,8 @@ def _remedy(link: BrokenLink, node: Node | None, facts: Facts, texts: Texts) -> 
     if not start or not (node.is_new or node.is_running):
         return RECOVER
     has_stored_list = member is not None and member.host.has_only_bootstrap_data and member.host.log_index
-    if has_stored_list and link.cause is Cause.FIRST_START:
-        bootstrap = read_bootstrap(Installation(host=node.host, next_start=node.server), texts)
+    if has_stored_list and link.cause is Cause.FIRST_START:  # its WAL has the wrong list, and must be moved aside
+        bootstrap = read_bootstrap(Installation(host=host, next_start=node.server), texts)
         return RECOVER if bootstrap is None else chain(bootstrap.reset_command, start)
     if not node.is_running:
         return start

@@ -1,5 +1,4 @@
-"""The rules for names, addresses, listeners and connections, which `check.py` applies to each member. Pure
-functions.
+"""The rules for names, addresses, listeners and connections, which `check.py` applies to each member. Pure functions.
 
 A `Node` is a member with what its host shows (`node.view`). Each rule yields the faults (`BrokenLink`) of one
 node's URLs. The *target* owns a URL, and the *sources* are the other nodes, which connect to it. In the facts of
@@ -52,9 +51,7 @@ def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
 
 
 def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node]) -> bool:
-    """Whether the source resolves the URL's name to another member's listener, or to an address that it cannot
-    reach.
-    """
+    """Whether the source resolves the URL's name to another member, or to an address that it cannot reach."""
     resolved = source.resolve(url)
     if not resolved or as_address(hostname_of(url)) or hostname_of(url) == "localhost" or source.is_beside(target):
         return False

@@ -127,8 +127,7 @@ def _with_unfinished(
     local: Sequence[ServerRecords],
     depth: Depth,
 ) -> Facts:
-    """Add the members that the rebuild in `record` still waits for, and the control planes that it has not
-    restarted.
+    """Add the members that the rebuild in `record` still waits for, and the control planes that it has not restarted.
 
     `listed` has the records of the listed members, and `local` those of this machine's unlisted servers.
     """

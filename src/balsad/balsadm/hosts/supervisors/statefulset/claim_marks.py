@@ -60,13 +60,17 @@ class ClaimMarks:
         self._api.request("PATCH", self._path, {"metadata": {"annotations": {_DATA: value}}})
 
     def is_placed(self, stamp: str) -> bool | None:
-        """None if only the files can tell: the claim has no lock annotation, or the placement has only begun."""
+        """Whether the operation `stamp` has replaced the data.
+
+        None if only the files can tell: the claim has no lock annotation, or the placement has only begun.
+        """
         marks = _annotations(self._api.find(self._path))
         if marks.get(_DATA) == stamp:
             return True
         return None if _LOCK not in marks or marks.get(_DATA) == f"{stamp} begun" else False
 
     def _renewed(self, text: str) -> str:
+        """Return the annotation for a holder's text, with the present time."""
         return f"{self._api.now:.0f} {text}"
 
     def _lock_of(self, claim: Resource | None) -> LockState:
@@ -77,7 +81,12 @@ class ClaimMarks:
         return LockState(text, int(time), int(self._api.now) - int(time))
 
     def _change_lock(self, new_value: Callable[[str], str | None]) -> str:
-        """`new_value` receives the holder. If it returns None, nothing is changed, and the holder is returned."""
+        """Update the lock's annotation, and retry after a conflict.
+
+        Returns an empty string, or MISSING without a claim.
+
+        `new_value` receives the holder's text. If it returns None, nothing is changed, and that text is returned.
+        """
         while (claim := self._api.find(self._path)) is not None:
             holder = self._lock_of(claim).text
             if (value := new_value(holder)) is None:

@@ -205,8 +205,9 @@ class PodSupervisor(Supervisor):
             return is_placed
 
     def require_helpers(self) -> None:
-        """Start a helper pod. That shows that its image can be pulled, and that quotas and admission policies allow
-        it.
+        """Start a helper pod.
+
+        That shows that its image can be pulled, and that quotas and admission policies allow it.
         """
         self._helpers.command(self._pod_name, with_data=False)
 
@@ -227,16 +228,17 @@ class PodSupervisor(Supervisor):
         self._rearm_hook()
 
     def start(self) -> None:
-        """End the hold, if possible by replacing the pod. A pod that is not held is replaced only if it waits after
-        a crash.
+        """End the hold, if possible by replacing the pod.
+
+        A pod that is not held is replaced only if it waits after a crash.
 
         A new pod has the current template, and is not delayed by the back-off of earlier crashes.
         """
         self._helpers.unmount(self._pod_name)
         pod = self._pod()
-        if pod is None and not self._would_be_recreated():
-            self._create_pod()
         if pod is None:
+            if not self._would_be_recreated():
+                self._create_pod()
             return
         if not is_held(pod):  # No pre-stop hook runs while the container waits.
             is_waiting = self._statefulset.crashes(pod) and not self._statefulset.running_container(pod)
@@ -257,8 +259,9 @@ class PodSupervisor(Supervisor):
             self._restore_image(pod)
 
     def release(self) -> None:
-        """End a hold, and delete the helpers with its data. A pod on a lost node is released too, in case the node
-        returns.
+        """End a hold, and delete the helpers with its data.
+
+        A pod on a lost node is released too, in case the node returns.
         """
         try:
             with suppress(VolumeUnreachable):
@@ -270,8 +273,9 @@ class PodSupervisor(Supervisor):
             self._helpers.delete_others(self._pod_name)
 
     def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
-        """Replace the data, and record that in the claim. Kubernetes may replace the pod, and so end the hold, at
-        any time.
+        """Replace the data, and record that in the claim.
+
+        Kubernetes may replace the pod, and so end the hold, at any time.
         """
         marks = self.lock()
         if self.has_files_in_use() and marks.is_placed(stamp):
@@ -314,7 +318,8 @@ class PodSupervisor(Supervisor):
             return False
         reason = self._statefulset.container_status(pod)["state"].get("waiting", {}).get("reason")
         hold = (pod["metadata"]["uid"], held_at(pod))
-        if reason in (*PULL_ERRORS, "RegistryUnavailable", "PodInitializing") or "nodeName" not in pod["spec"]:
+        is_unscheduled = "nodeName" not in pod["spec"]
+        if reason in (*PULL_ERRORS, "RegistryUnavailable", "PodInitializing") or is_unscheduled:
             _observed_holds.add(hold)
         return hold in _observed_holds
 
@@ -346,8 +351,9 @@ class PodSupervisor(Supervisor):
         return Problem("pod-not-stopped", pod=self._pod_name, seconds=int(timeout_s), command=command)
 
     def _needs_new_pod(self, pod: Resource) -> bool:
-        """Whether the pod has crashed, and balsadm may create another. With its image back, it would wait up to five
-        minutes.
+        """Whether the pod has crashed, and balsadm may create another.
+
+        With its image back, it would wait up to five minutes.
         """
         if not self._statefulset.container_status(pod).get("restartCount"):
             return False

@@ -48,8 +48,9 @@ def describe_pod(host: MemberHost) -> Installation:
 
 
 def _with_directories(host: MemberHost, current: MemberPod, upcoming: MemberPod) -> MemberHost:
-    """Add the directories of the `current` pod. Raises Problem if they are unknown, or the `upcoming` pod has
-    others.
+    """Add the directories of the `current` pod.
+
+    Raises Problem if they are unknown, or the `upcoming` pod has others.
     """
     server = current.server
     data_dir, wal_dir = host.data_dir or server.data_dir, host.wal_dir or server.wal_dir

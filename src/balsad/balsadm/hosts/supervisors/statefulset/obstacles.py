@@ -79,8 +79,9 @@ def _operator(statefulset: StatefulSet) -> str:
 
 
 def _require_known_hook(host: MemberHost, member: MemberPod) -> None:
-    """Refuse a pre-stop hook that is not known to be harmless. Those of some charts remove the member and delete its
-    data.
+    """Refuse a pre-stop hook that is not known to be harmless.
+
+    Those of some charts remove the member and delete its data.
     """
     hook = member.container.get("lifecycle", {}).get("preStop")
     if not hook or "sleep" in hook or _ONLY_SLEEPS.fullmatch(" ".join(hook.get("exec", {}).get("command", ()))):
@@ -90,9 +91,7 @@ def _require_known_hook(host: MemberHost, member: MemberPod) -> None:
 
 
 def _require_claim(member: MemberPod, path: str) -> None:
-    """Refuse a directory that is on no claim, on one that a helper cannot mount too, or on one that is being
-    deleted.
-    """
+    """Refuse a directory without a claim, or whose claim is exclusive to one pod or is being deleted."""
     if not (name := member.claim_of(path)):
         raise Problem("pod-without-claim", code=REFUSED, pod=member.name, path=path)
     if (claim := member.statefulset.api.find(f"persistentvolumeclaims/{name}")) is None:

@@ -11,8 +11,9 @@ from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 
 
 def chown_command(host: MemberHost, user: str) -> str:
-    """Return a `kubectl run` command whose pod gives the member's files to `user`, on the member's node. Raises
-    Problem.
+    """Return a `kubectl run` command whose pod gives the member's files to `user`, on the member's node.
+
+    Raises Problem.
     """
     statefulset = locate_pod(host.ssh)[0]
     member, image = MemberPod(statefulset, host.pod), helpers_for(statefulset).image

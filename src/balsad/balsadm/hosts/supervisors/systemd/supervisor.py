@@ -80,14 +80,15 @@ class SystemdSupervisor(ShellSupervisor):
     def state(self) -> MemberState:
         report = unit.Report(self._run("unit_state"))
         detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
-        status = int(report["ExecMainStatus"] or 0)
-        last_exit = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
-        is_unstarted = detail == "resources" or (detail == "exit-code" and status in EXIT_CODES_OF_SYSTEMD)
-        message_id = "unit-not-started" if is_unstarted else _MESSAGE_IDS.get(detail, "")
-        is_running, description = report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})"
+        status = int(report["ExecMainStatus"] or 0)  # an exit code or a signal, as `detail` says
+        exit_texts = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
+        has_not_run_program = detail == "resources" or (detail == "exit-code" and status in EXIT_CODES_OF_SYSTEMD)
+        message_id = "unit-not-started" if has_not_run_program else _MESSAGE_IDS.get(detail, "")
+        is_running = report["MainPID"] not in ("", "0")
+        description = f"{report['ActiveState']} ({detail})"
         fault = find_start_fault(self.host, report) if detail == "exit-code" and not is_running else None
         has_given_up = detail == "exit-code" and status < _EXIT_CODE_OF_SIGNALS
-        exit_text = last_exit.get(detail, "") if status else ""  # with 0, another command of the unit has failed
+        exit_text = exit_texts.get(detail, "") if status else ""  # with 0, another command of the unit has failed
         return MemberState(
             running=is_running,
             description=description,
@@ -280,8 +281,9 @@ def _hides_directories(settings: UnitSettings, report: unit.Report, script: str)
 
 
 def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings | None:
-    """Read a unit's settings. None if an environment file is unreadable, or its files lack the reported command
-    line.
+    """Read a unit's settings.
+
+    None if an environment file is unreadable, or its files lack the reported command line.
     """
     paths = f"{report['FragmentPath']} {report['DropInPaths']}".split()
     unit_paths = tuple(path for path in paths if os.path.basename(path) != _START_DROP_IN)

@@ -101,8 +101,9 @@ class UnitSettings(MemberSettings):
         return not is_template and MemberSettings._is_own(self, path)
 
     def _with_flag(self, name: str, value: str | None) -> Self:
-        """Change a flag in the variable that holds it, or else in `ExecStart=`. Raises KeyError if a wrapper hides
-        it.
+        """Change a flag in the variable that holds it, or else in `ExecStart=`.
+
+        Raises KeyError if a wrapper hides it.
         """
         if self.has_start_script and not _PASSES_ARGUMENTS.search(self.script):
             raise KeyError(name)

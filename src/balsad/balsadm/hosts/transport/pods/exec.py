@@ -69,8 +69,9 @@ def run_in_member(address: str, member: str, script: str) -> None:
 
 
 def locate_pod(ssh: str) -> tuple[StatefulSet, str]:
-    """Return the StatefulSet and the pod's name for an address `pod:NAMESPACE/NAME`. Raises Problem for any other
-    pod.
+    """Return the StatefulSet and the pod's name for an address `pod:NAMESPACE/NAME`.
+
+    Raises Problem for any other pod.
     """
     namespace, _, name = ssh.removeprefix(POD_PREFIX).partition("/")
     statefulset = routes.selected()

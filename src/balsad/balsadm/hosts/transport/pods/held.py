@@ -29,8 +29,9 @@ def held_at(pod: Resource) -> str:
 
 
 def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
-    """Build the patch that holds a pod. It changes only the tag, because admission policies often restrict the
-    repository.
+    """Build the patch that holds a pod.
+
+    It changes only the tag, because admission policies often restrict the repository.
     """
     container = statefulset.container(pod)
     image = pod["metadata"]["annotations"][_IMAGE] if is_held(pod) else container["image"]

@@ -293,8 +293,9 @@ def helper_manifest(member: MemberPod, image: str, process: str, claims: Collect
 
 
 def _volume_for_helper(volume: Resource, claims: Collection[str] | None) -> Resource | None:
-    """Return the volume as a helper gets it, or None. It gets the data and the certificates, but no service account
-    token.
+    """Return the volume as a helper gets it, or None.
+
+    It gets the data and the certificates, but no service account token.
     """
     if claim := volume.get("persistentVolumeClaim"):
         if claims is None:

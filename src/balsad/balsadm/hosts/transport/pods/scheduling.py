@@ -38,14 +38,14 @@ def placement_of(member: MemberPod, *, mounts_claims: bool) -> Resource:
         for item in constraints
         if _selects(item, member)
     ]
-    affinity["podAntiAffinity"] = {
-        _REQUIRED: [extended for term in anti_affinity.get(_REQUIRED, ()) for extended in _extended(term, member)],
-        _PREFERRED: [
-            item | {"podAffinityTerm": extended}
-            for item in (*anti_affinity.get(_PREFERRED, ()), *spread_as_preferences)
-            for extended in _extended(item["podAffinityTerm"], member)
-        ],
-    }
+    required: list[Resource] = []
+    for term in anti_affinity.get(_REQUIRED, ()):
+        required += _extended(term, member)
+    preferred: list[Resource] = []
+    for preference in (*anti_affinity.get(_PREFERRED, ()), *spread_as_preferences):
+        for extended in _extended(preference["podAffinityTerm"], member):
+            preferred.append(preference | {"podAffinityTerm": extended})
+    affinity["podAntiAffinity"] = {_REQUIRED: required, _PREFERRED: preferred}
 
     # A constraint that spreads the members now spreads their helpers.
     helper_constraints = [
@@ -94,6 +94,7 @@ def _selects(rule: Resource, member: MemberPod) -> bool:
 
     def holds(expression: Resource) -> bool:
         key, operator = expression["key"], expression["operator"]
+        # The operators are In, NotIn, Exists and DoesNotExist.
         is_present = labels.get(key) in expression["values"] if operator.endswith("In") else key in labels
         return is_present == (operator in ("In", "Exists"))
 
