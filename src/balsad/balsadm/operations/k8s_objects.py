@@ -46,8 +46,10 @@ class Chosen:
     """The named object and everything that is deleted with it; a namespace comes after its contents."""
 
     about: Object
+    """The object that the command names."""
     parent_kind: ParentKind | None
     inside: Sequence[Object]
+    """The contents of that namespace, or the objects of that definition."""
     state: State
 
     @property
@@ -62,12 +64,13 @@ class ObjectCensus:
     finalizers: dict[bytes, list[str]] = field(default_factory=dict)
     """Of each object that exists."""
     touched: list[bytes] = field(default_factory=list)
+    """The keys of the objects that are deleted or lose their finalizers."""
     deleted_count: int = 0
     unreadable_count: int = 0
 
 
 def scan_pages(session: ClusterSession, prefix: bytes, count: int) -> Iterator[list[KeyValue]]:
-    """At most the confirmed number of objects: a client may create them faster than they are deleted."""
+    """Read at most the confirmed `count` of objects: a client may create them faster than they are deleted."""
     scan = PrefixScan(session.client, prefix, CALL_S)
     while scan.has_more and count:
         page = list(session.call(scan.next_page())[:count])
@@ -94,7 +97,8 @@ def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: boo
             survey.unreadable_count += not _is_readable(kv)
             if not finalizers_only or _has_foreign_finalizers(kv):
                 survey.touched.append(kv.key)
-                survey.deleted_count += not finalizers_only or _waits_only_for_finalizers(kv)
+                if not finalizers_only or _waits_only_for_finalizers(kv):
+                    survey.deleted_count += 1
     return survey
 
 
@@ -133,7 +137,7 @@ def _is_same_but_status(old: KeyValue, new: KeyValue) -> bool:
 
 
 def free_request(kv: KeyValue) -> PutRequest | DeleteRangeRequest:
-    """Like the API server, delete an object that was only waiting for its last finalizer."""
+    """Remove an object's finalizers. Like the API server, delete it if it was only waiting for them."""
     return (
         delete_request(kv.key)
         if _waits_only_for_finalizers(kv)

@@ -36,6 +36,7 @@ async def _compare_histories(client: Client, ours: KeySet, theirs: KeySet) -> Co
     Clients often repeat their writes after a restore. The cluster may have overwritten those that differed.
     """
     comparison = compare(ours, theirs)
+    # Each round moves the common revision back, until the states agree or the history is compacted.
     while theirs.past is not None and comparison.common is not None and comparison.common > theirs.past.compacted:
         try:
             then = await read_live_keys(client, revision=comparison.common)
@@ -88,14 +89,14 @@ class Merge(PagedSelection):
             start, limit = start + limit, next_page_keys(limit, page, PAGE_KEYS_MAX)
 
     async def read_again(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
-        """It leaves out the keys that clients have created and deleted since the plan."""
+        """Read some of the keys again, without those that clients have created and deleted since the plan."""
         await self._log.catch_up()
         page = await self.old.load([key for key in keys if key not in self._log.deleted])
         for change in await self._against_cluster(list(page.values())):
             yield change
 
     async def _against_cluster(self, page: Sequence[KeyValue]) -> list[Difference]:
-        """Each present key has its holder, and the revision that was compared: a later write must fail its guard."""
+        """Pair the copy's keys with the cluster's, at the compared revisions: a later write must fail its guard."""
         guards = self.plan.guards
         present = {kv.key: KeyValue(key=kv.key) for kv in page if guards[kv.key]}
         if present:

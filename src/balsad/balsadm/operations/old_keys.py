@@ -130,8 +130,11 @@ class OldKeys:
 
     def __init__(self, client: Client, selection: Selection, options: WriteOptions, quota: QuotaCheck) -> None:
         self.missing: list[bytes] = []
+        """The keys that are created again."""
         self.changed: list[bytes] = []
+        """The keys that are overwritten."""
         self.deleted: list[bytes] = []
+        """The keys that the source lacks, and that are deleted."""
         self.expired: list[bytes] = []
         """The keys that are left out because their lease is gone."""
         self.warnings: list[Finding] = []
@@ -154,6 +157,7 @@ class OldKeys:
         self._sizes: dict[bytes, int] = {}
         """The size of each write of a paged selection."""
         self._stripped: list[bytes] = []
+        """The keys that are written without their leases."""
         self._revision_before = 0
 
     # ---- the plan
@@ -345,7 +349,7 @@ class OldKeys:
 
     @property
     def undo(self) -> UndoRange | None:
-        """None if nothing was written."""
+        """The rollback that undoes the writes; None if nothing was written."""
         outcome = self.outcome
         if not outcome.may_have_written:
             return None
@@ -356,7 +360,8 @@ class OldKeys:
         if outcome.unconfirmed:
             return UndoRange(name=name, is_prefix=is_prefix, before=self._revision_before, until=None, is_exact=False)
         first, last = min(outcome.revisions), max(outcome.revisions)
-        is_exact = not is_prefix or len(set(outcome.revisions)) == last - first + 1
+        are_consecutive = len(set(outcome.revisions)) == last - first + 1  # no client has written in between
+        is_exact = not is_prefix or are_consecutive
         if is_prefix and is_exact:  # its revisions limit it, so it can have the more readable name
             name = max(name[: name.rfind(b"/") + 1], self._selection.prefix, key=len)
         has_new_holders = self._options.restores_leases or not self.leases.returning.isdisjoint(keys)
@@ -394,7 +399,8 @@ def _unserved_findings(unserved: Mapping[bytes, Owner]) -> Iterator[Finding]:
 
 def _whole_characters(prefix: bytes) -> bytes:
     """The prefix without a last UTF-8 character that is cut off."""
-    return prefix[: codecs.utf_8_decode(prefix, "surrogateescape", False)[1]]
+    _, whole_bytes = codecs.utf_8_decode(prefix, "surrogateescape", False)  # False: more input may follow
+    return prefix[:whole_bytes]
 
 
 async def _in_pages(changes: AsyncIterable[Difference]) -> AsyncIterator[list[Difference]]:

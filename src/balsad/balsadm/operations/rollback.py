@@ -74,13 +74,14 @@ class Rollback(Selection):
             yield change
 
     async def deleted_by_mistake(self, client: Client, absent: Mapping[bytes, Holder]) -> Set[bytes]:
-        """Two adjacent states show one request, also if the cluster has compacted it."""
+        """Like the default, but if the two states are adjacent they show the request, even after a compaction."""
         is_one_request = self._until is not None and self._until.revision == self.old.revision + 1
         if is_one_request and len(self._deleted_leases) > 1:
             return absent.keys()
         return await super().deleted_by_mistake(client, absent)
 
     async def _wanted(self, later: State) -> AsyncIterator[Difference]:
+        """Yield the differences to a later state that are to be undone."""
         async for change in differences(self.old, later, self.prefix if self.is_prefix else [self.prefix]):
             if change.new is None and change.old is not None and change.old.lease:
                 self._deleted_leases.add(change.old.lease)

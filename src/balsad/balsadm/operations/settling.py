@@ -1,5 +1,8 @@
 """Records that the operator has declined or merged copies, so that no survey reports them again.
 
+A *copy* is data that the survey has found outside the cluster, such as an old data dir, a snapshot or a backup. It is
+*settled* once its mark is recorded on this machine and on the members' hosts.
+
 All functions raise Problem, OSError.
 """
 
@@ -92,6 +95,7 @@ def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) 
 
 
 def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
+    """Add the copies' marks to this machine's choice, and to the record on each host of the cluster."""
     if (current := Current.find(search)) is None:
         raise Problem("no-answer", endpoints=", ".join(search.facts.endpoints))
     search.session.accept_setback()

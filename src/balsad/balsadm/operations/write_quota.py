@@ -87,13 +87,14 @@ class QuotaCheck:
             return None
 
     def _refusal(self, status: StatusResponse, quota: int, *, needed: int, total: int) -> Problem:
+        """The refusal advises a larger quota, and first `recover space` if that could free enough."""
         from balsad.balsadm.operations.engine.verification import quota_command
 
         free = _FREE_SPACE.with_arguments("--keep", "all") if self._needs_history else _FREE_SPACE
-        least = status.dbSizeInUse if self._needs_history else 0
+        retained_bytes = status.dbSizeInUse if self._needs_history else 0
         enlarge = quota_command(max(total, quota))
         sizes = {"needed": needed, "size": status.dbSize, "quota": quota}
         facts = {name: humanize_bytes(size) for name, size in sizes.items()}
-        if least + needed >= quota:
+        if retained_bytes + needed >= quota:
             return Problem("keys-exceed-quota", code=REFUSED, command=enlarge, **facts).suggest(enlarge)
         return Problem("keys-need-space", code=REFUSED, free=free, command=enlarge, **facts).suggest(free, enlarge)

@@ -56,14 +56,13 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
 
 
 def _name_defects(inventory: Inventory, file: CertificateFile) -> list[Finding]:
-    """The other members may accept only peers with certain common names."""
-    name, dialing = (
-        pem.common_name(file.certificates[0]),
-        {use.member for use in file.uses if use.role is Role.PEER_CLIENT},
-    )
+    """Report a peer certificate whose common name another member's --peer-cert-allowed-cn rejects."""
+    name = pem.common_name(file.certificates[0])
+    connecting = {use.member for use in file.uses if use.role is Role.PEER_CLIENT}
     for member in inventory.members:
         allowed = member.server.flags.get("peer-cert-allowed-cn", "") if member.server else ""
-        if allowed and dialing - {member.name} and name not in map(str.strip, allowed.split(",")):
+        is_presented_to_member = bool(connecting - {member.name})
+        if allowed and is_presented_to_member and name not in map(str.strip, allowed.split(",")):
             facts = {"name": name or "-", "member": member.name, "allowed": allowed}
             return [Finding(id="cert-name-not-allowed", severity="error", about=str(file), remedy="", facts=facts)]
     return []
@@ -91,7 +90,10 @@ def require_replaceable(file: CertificateFile) -> None:
 
 
 def ca_file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> Iterator[Finding]:
-    """A CA that has issued no known certificate is probably retired, and `certs renew --ca` does not extend it."""
+    """Report the CAs of a CA file that have expired or expire soon.
+
+    A CA that has issued no known certificate is probably retired, and `certs renew --ca` does not extend it.
+    """
     chains = [(leaf.certificates[0], *inventory.cas_above(leaf)) for leaf in inventory.leaves]
     used = [ca for ca in file.certificates if any(pem.have_same_key(ca, link) for chain in chains for link in chain)]
     yield from bundle_defects(str(file), used, now)
@@ -100,7 +102,7 @@ def ca_file_defects(inventory: Inventory, file: CertificateFile, now: datetime) 
 
 
 def bundle_defects(about: str, cas: Sequence[x509.Certificate], now: datetime) -> Iterator[Finding]:
-    """A CA that expires is no defect if the bundle also has a later version of it."""
+    """Report the CAs that have expired or expire soon, unless the bundle also has a later version of them."""
     for ca in cas:
         versions = [other for other in cas if other.subject == ca.subject and pem.have_same_key(other, ca)]
         if ca is max(versions, key=pem.expiry) and pem.expiry(ca) - now < WARNING_PERIOD:
@@ -160,12 +162,14 @@ def missing_usages(usages: Sequence[str], roles: Iterable[Role]) -> dict[str, Ro
 
 
 def usage_defects(about: str, usages: Sequence[str], roles: Iterable[Role]) -> Iterator[Finding]:
+    """Report the extended key usages that a certificate lacks for its roles."""
     roles = list(roles)
     missing = missing_usages(usages, roles)
     for usage, role in missing.items():
         yield Finding(
             id="cert-usage", severity="error", about=about, remedy=RENEW, facts={"usage": usage, "role": role.value}
         )
+    # Only a warning: etcd's HTTP gateway uses the server certificate as a client certificate.
     if Role.SERVER in roles and pem.CLIENT_AUTH not in (*usages, *missing):
         yield Finding(
             id="cert-usage",

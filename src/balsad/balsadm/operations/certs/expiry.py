@@ -11,7 +11,10 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 
 
 def expired_at(member: Installation) -> float | None:
-    """The earliest expiry in the past. A file that cannot be read is reported by the member's start."""
+    """Return when the first of the member's server and peer certificates expired; None if neither has.
+
+    A file that cannot be read is skipped: the member's start reports it.
+    """
     server, times = member.server, []
     if server is None or member.installer.owns_files:
         return None

@@ -36,9 +36,11 @@ class Handshake:
 
     @property
     def error(self) -> str:
+        """Why the connection failed. An error line of openssl is ID:error:CODE:LIBRARY:FUNCTION:REASON:..."""
         lines = self.output.splitlines()
         reasons = [line.split(":")[5] for line in lines if ":error:" in line and line.count(":") > 5]
-        return next(iter(reasons), "timeout" if lines[-1].endswith(" 124") else "connection closed")
+        has_timed_out = lines[-1].endswith(" 124")  # the exit status of timeout(1)
+        return next(iter(reasons), "timeout" if has_timed_out else "connection closed")
 
 
 def connect(key: KeyFile, chain: Sequence[x509.Certificate], url: str, page: str = "/version") -> Handshake:

@@ -47,7 +47,6 @@ _VERIFIED_BY: Final = {
     Role.PEER_CLIENT: Trust.PEERS,
     Role.CLIENT: Trust.CLIENTS,
 }
-# Prints each certificate and its key, on a line each.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,10 +152,12 @@ def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ..
 
 
 def _member_files(member: Installation) -> list[CertificateFile]:
+    """Read the files in a member's settings, and the certificates of its clients on the same host. Raises Problem."""
     if member.server is None:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
     machine, uses = machine_of(member.host).without_data(), list(_member_uses(member))
-    in_data_dir = [use for use in uses if member.server.data_dir and use[0].startswith(f"{member.server.data_dir}/")]
+    data_dir = member.server.data_dir
+    in_data_dir = [(path, use) for path, use in uses if data_dir and path.startswith(f"{data_dir}/")]
     files = _read_all(machine, [use for use in uses if use not in in_data_dir])
     files += _read_all(machine_of(member.host), in_data_dir)
     bundle = next((file for file in files if any(use.trust is Trust.CLIENTS for use in file.uses)), None)
@@ -177,6 +178,7 @@ def _member_files(member: Installation) -> list[CertificateFile]:
 
 
 def _member_uses(member: Installation) -> Iterator[tuple[str, Use]]:
+    """Yield the path and the purpose of each certificate file in a member's settings."""
     server, name = member.server, member.name
     assert server is not None
     values, path = server.flags, server.path
@@ -201,6 +203,7 @@ def _member_uses(member: Installation) -> Iterator[tuple[str, Use]]:
 
 
 def _own_uses(connection: Connection) -> Iterator[tuple[str, Use]]:
+    """Yield the path and the purpose of each certificate file with which balsadm connects."""
     if connection.borrowed_from:
         return  # they are a member's files
     if connection.cert:

@@ -171,6 +171,7 @@ def signing_request(
     public_key = template.public_key()
     stand_in, algorithm = _stand_in(public_key, key)
     draft = builder.sign(stand_in, algorithm)
+    # The draft has the throwaway key. Put the real public key in its place, and sign that.
     fields = draft.tbs_certrequest_bytes
     start, end = der.enter(fields, 0, len(fields))
     swapped = fields[start:end].replace(pem.key_der(stand_in.public_key()), pem.key_der(public_key))
@@ -189,6 +190,7 @@ def _with_usages(extension: x509.ExtensionType, usages: Sequence[str]) -> x509.E
 
 
 def _end(template: x509.Certificate, days: int, days_min: int) -> datetime:
+    """The expiry of a new certificate. With `days` 0, it lasts as long as the template, and at least `days_min`."""
     now = datetime.now(UTC)
     days = days or max(days_min, (pem.expiry(template) - template.not_valid_before_utc).days)
     return now + timedelta(days=min(days, (_LATEST - now).days))

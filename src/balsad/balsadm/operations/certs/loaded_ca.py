@@ -17,6 +17,7 @@ _RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
 
 
 def reloads_ca(inventory: Inventory, member: str) -> bool:
+    """Whether the member reloads its CA files without a restart, as balsad does. Its metrics show that."""
     for file in inventory.leaves:
         for use in file.uses:
             if use.member == member and use.role is Role.SERVER and use.urls:

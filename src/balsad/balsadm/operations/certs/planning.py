@@ -54,8 +54,11 @@ from balsad.base.small_files import FILE_BYTES_MAX
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RenewOptions:
     extends_ca: bool = False
+    """Whether the CAs get a later expiry too (--ca)."""
     days: int = 0
+    """The lifetime of new leaf certificates; 0 for the default of `Issuer.issue`."""
     ca_days: int = 0
+    """The lifetime of extended CAs; 0 for the default of `Issuer.extend`."""
     within: timedelta | None = None
     """Renew only what expires within this time."""
     ca_keys: tuple[KeyFile, ...] = ()
@@ -126,7 +129,7 @@ def _extensions(
     options: RenewOptions,
     issuer: Callable[[x509.Certificate], Issuer],
 ) -> dict[x509.Certificate, Replacement]:
-    """Each CA of a chain is signed by the next one, and the root by itself."""
+    """Plan a later expiry for each CA of a chain. Each is signed by the next one, and the root by itself."""
     replacements = {}
     for ca, parent in zip(cas, [*cas[1:], *cas[-1:]], strict=True):
         # Hosts may have different versions of the CA after a manual extension.
@@ -194,22 +197,18 @@ def write_request(
 def installations(output: Reporter, inventory: Inventory, directory: str) -> list[Replacement]:
     """Match the certificates in a directory to the cluster's by their keys, and refuse any that would not work."""
     chains, now = read_directory(directory), datetime.now(UTC)
-    replacements: dict[x509.Certificate, Replacement] = {}
-    bundled = {ca for file in inventory.files if not file.key_path for ca in file.certificates}
-    for ca in (certificate for chain in chains.values() for certificate in chain):
-        for old in _versions(inventory, ca):
-            if old in bundled and pem.expiry(ca) > pem.expiry(old):
-                replacements[old] = Replacement(old=pem.encode([old]), new=pem.encode([ca]), is_ca=True)
-    is_known = bool(replacements)
+    replacements = _later_ca_versions(inventory, chains.values())
+    has_match = bool(replacements)
     accepted: set[tuple[x509.Certificate, tuple[Role, ...]]] = set()
     for file in inventory.leaves:
         old = file.certificates[0]
-        fitting = [(path, chain) for path, chain in chains.items() if pem.have_same_key(chain[0], old)]
+        fitting = [path for path, chain in chains.items() if pem.have_same_key(chain[0], old)]
         if not fitting:
             output.find("cert-not-supplied", about=str(file), path=directory)
             continue
-        is_known = True
-        path, chain = max(fitting, key=lambda item: (not _lost(old, item[1][0]), pem.expiry(item[1][0])))
+        has_match = True
+        path = max(fitting, key=lambda path: _suitability(old, chains[path][0]))
+        chain = chains[path]
         if chain[0] == old:
             continue
         defects = [*leaf_defects(inventory, file, chain, now), *bundle_defects(path, chain[1:], now)]
@@ -225,12 +224,31 @@ def installations(output: Reporter, inventory: Inventory, directory: str) -> lis
             _require_accepted(inventory, file, chain)
             accepted.add((old, tuple(file.roles)))
         replacements[old] = Replacement(old=pem.encode([old]), new=pem.encode(chain), has_chain=True)
-    if not is_known:
+    if not has_match:
         raise Problem("no-matching-certificates", code=USAGE, path=directory)
     return list(replacements.values())
 
 
+def _later_ca_versions(
+    inventory: Inventory, chains: Iterable[Sequence[x509.Certificate]]
+) -> dict[x509.Certificate, Replacement]:
+    """Plan to replace each CA in the cluster's CA files of which the chains have a version that expires later."""
+    replacements = {}
+    bundled = {ca for file in inventory.files if not file.key_path for ca in file.certificates}
+    for ca in (certificate for chain in chains for certificate in chain):
+        for old in _versions(inventory, ca):
+            if old in bundled and pem.expiry(ca) > pem.expiry(old):
+                replacements[old] = Replacement(old=pem.encode([old]), new=pem.encode([ca]), is_ca=True)
+    return replacements
+
+
+def _suitability(old: x509.Certificate, new: x509.Certificate) -> tuple[bool, datetime]:
+    """Rank a successor: first by whether it keeps all names and usages, then by its expiry."""
+    return not _lost(old, new), pem.expiry(new)
+
+
 def read_directory(directory: str) -> dict[str, tuple[x509.Certificate, ...]]:
+    """Return the certificates of each PEM file in a directory, by path."""
     chains = {}
     with os_errors_as("unreadable", code=USAGE, path=directory):
         for path in sorted(Path(directory).iterdir()):
@@ -262,7 +280,7 @@ def _require_known_extensions(path: str, chain: Sequence[x509.Certificate]) -> N
 
 
 def _require_accepted(inventory: Inventory, file: CertificateFile, chain: Sequence[x509.Certificate]) -> None:
-    """A certificate from another CA only works once every running member has loaded that CA."""
+    """Refuse a certificate from another CA unless every running member has already loaded that CA."""
     old_issuer = inventory.issuer_of(file)
     if old_issuer is not None and pem.is_issued_by(chain[0], old_issuer):
         return
@@ -432,12 +450,14 @@ def _may_come_back(member: Installation) -> bool:
         (position,) = read_positions([host])
     except (PermissionMissing, HostFailed):  # it is then reported as unverified, and the others are still renewed
         return False
-    return position.has_log and bool(position.db_revision) and not (position.db_reason or position.is_log_truncated)
+    is_damaged = position.db_reason or position.is_log_truncated
+    return position.has_log and bool(position.db_revision) and not is_damaged
 
 
 def _plan_roll(
     output: Reporter, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
 ) -> list[MemberChange]:
+    """Plan one restart for each member that must load a new CA, with the leader last if the cluster serves."""
     if inventory.failures:
         problem = next(iter(inventory.failures.values()))
         problem.code = REFUSED
@@ -451,6 +471,7 @@ def _plan_roll(
 
 
 def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Installation]) -> Target:
+    """Describe a file to replace, with a handshake for each of its uses that the `alive` members can verify."""
     names = {member.name for member in alive}
     served = [use for other in inventory.files for use in other.uses if use.role is Role.SERVER]
     down = {url for use in served if use.member not in names for url in use.urls}
@@ -459,7 +480,9 @@ def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Install
     for use in file.uses:
         # The cluster file may still have the endpoint of a member that was removed or has moved.
         urls = sorted((url for url in use.urls if url not in down), key=lambda url: url not in up)
-        if use.key_path and urls and (use.member in names or (names and not use.member)):
+        # balsadm's own certificate belongs to no member, and any member can verify it.
+        can_verify = use.member in names or (names and not use.member)
+        if use.key_path and urls and can_verify:
             checks.append(Check(role=use.role.value, url=urls[0]))
     old = pem.encode(file.certificates)
     return Target(ssh=file.ssh, path=file.path, old=old, key_path=file.key_path, checks=tuple(dict.fromkeys(checks)))

@@ -111,11 +111,11 @@ class RenewalPlan:
     await_members: tuple[MemberHost, ...] = ()
     """Members that must be healthy in the end."""
     health_checks: tuple[HealthCheck, ...] = ()
-    """For those members, in case this machine cannot connect to them."""
+    """Checks of `await_members` from their own hosts, in case this machine cannot connect to them."""
     lacks_quorum: bool = False
     """Whether too few members run, so that only their files and handshakes can be verified."""
     is_verified_on_hosts: bool = False
-    """Whether it could not, so that these checks have shown their health."""
+    """Whether this machine could not connect in the end, so that `health_checks` have verified the members."""
     timeout_s: float = TIMEOUT_S
     serving: tuple[str, ...] = ()
     """Client URLs that accepted a new connection from this machine, and must do so after each replacement."""
@@ -162,6 +162,7 @@ class CertificatesGoal(Goal[RenewalPlan]):
         on_all(inventory.leaves, partial(_require_presented, inventory))
 
     def _is_due(self, certificate: x509.Certificate, new: Collection[x509.Certificate]) -> bool:
+        """Whether the command was to replace this certificate. `new` are the certificates that it has installed."""
         if self.supplied is not None:
             fitting = [own for text in self.supplied for own in pem.parse(text) if pem.have_same_key(own, certificate)]
             return bool(fitting) and certificate not in fitting
@@ -189,7 +190,7 @@ def _is_version_of(ca: x509.Certificate, other: x509.Certificate) -> bool:
 
 
 def _require_presented(inventory: Inventory, file: CertificateFile) -> None:
-    """A member that does not respond presents nothing. The other checks report that."""
+    """Require that running members present the certificate in this file. Other checks report a silent member."""
     for use in file.uses:
         if use.role in (Role.SERVER, Role.PEER) and use.urls and inventory.is_running(use.member):
             presented = connect(KeyFile(file.ssh, file.key_path), file.certificates, use.urls[0]).presented
@@ -218,15 +219,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         )
 
     def steps(self) -> list[Step]:
-        plan, steps = self.plan, []
-        if keys := [str(item.issuer.key) for item in plan.replacements if item.issuer]:
-            added = ", ".join(dict.fromkeys(name for item in plan.replacements for name in item.add_names))
-            usages = ", ".join(dict.fromkeys(usage for item in plan.replacements for usage in item.add_usages))
-            facts = {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys)), "names": added}
-            text_id = "step.certs-sign-names" if added else ""
-            if usages:
-                facts["names"], text_id = ", ".join(filter(None, [usages, added])), "step.certs-sign-usages"
-            steps.append(Step("certs-sign", self._sign, facts, text_id=text_id))
+        plan, steps = self.plan, self._signing_steps()
         for ssh in dict.fromkeys(target.ssh for target in plan.targets):
             targets = [target for target in plan.targets if target.ssh == ssh]
             places = {"host": targets[0].machine.place, "paths": ", ".join(target.path for target in targets)}
@@ -237,6 +230,20 @@ class Renewal(RollingOperation[RenewalPlan]):
         if plan.roll:
             steps += [Step("certs-connect", self._require_api), self.backup_step(), *self.roll_steps(plan.roll)]
         return [*steps, Step("certs-verify", self._verify)]
+
+    def _signing_steps(self) -> list[Step]:
+        """The step that signs the new certificates; none if the operator has supplied them all."""
+        replacements = self.plan.replacements
+        keys = [str(item.issuer.key) for item in replacements if item.issuer]
+        if not keys:
+            return []
+        added = ", ".join(dict.fromkeys(name for item in replacements for name in item.add_names))
+        usages = ", ".join(dict.fromkeys(usage for item in replacements for usage in item.add_usages))
+        facts = {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys)), "names": added}
+        text_id = "step.certs-sign-names" if added else ""
+        if usages:
+            facts["names"], text_id = ", ".join(filter(None, [usages, added])), "step.certs-sign-usages"
+        return [Step("certs-sign", self._sign, facts, text_id=text_id)]
 
     def outcome(self) -> Outcome:
         plan = self.plan
@@ -315,7 +322,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         self.cluster.settled(connect_all)
 
     def _restore_files(self) -> None:
-        """No member has been restarted yet, so the old files take effect at once."""
+        """Write the old certificates back. No member has been restarted yet, so they take effect at once."""
         for target in self.plan.targets:
             is_touched = f"certs-replace:{target.ssh}" in self.journal.begun
             if is_touched and self._current(target) == pem.encode(self.plan.content(target)):
@@ -341,13 +348,14 @@ class Renewal(RollingOperation[RenewalPlan]):
             raise self._unverified(Problem("certs-no-access", endpoints=", ".join(self.cluster.client.endpoints)))
 
     def _await_members(self) -> bool:
-        """Returns False if they are healthy, but only their own hosts can show that."""
+        """Wait until the members are healthy. Returns False if only their own hosts can show that."""
         session, cluster, plan = self.runtime.session, self.cluster, self.plan
         # Connect again, because balsadm's own certificate or CA file may have been replaced.
         cluster.run(cluster.client.close())
         cluster.client = make_client(session.connection, session.loop, session.console)
         try:
-            if plan.await_members and len(plan.health_checks) == len(plan.await_members) and self._is_locked_out():
+            can_check_on_hosts = plan.await_members and len(plan.health_checks) == len(plan.await_members)
+            if can_check_on_hosts and self._is_locked_out():
                 return False
             for host in plan.await_members:
                 self._log_in()

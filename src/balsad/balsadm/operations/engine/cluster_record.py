@@ -18,7 +18,7 @@ from balsad.errors import RequestError
 
 
 def record_cluster(session: ClusterSession, texts: Texts, outcome: Outcome, cluster: ClusterClient) -> list[Note]:
-    """Returns what the result says about the cluster file. Raises Problem."""
+    """Record the members and update the cluster file. Returns a note about moved endpoints. Raises Problem."""
     moved: dict[str, str] = {}
     try:
         with suppress(RequestError):  # the verification reports it
@@ -58,9 +58,10 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
 
     current = [url for status in statuses for url in status.member.clientURLs]
     former = {url for member in before for url in member.client_urls}.difference(current, moved)
-    if outcome.cluster_id and current and config.endpoints and former.issuperset(config.endpoints):
+    names_only_former_members = config.endpoints and former.issuperset(config.endpoints)
+    if outcome.cluster_id and current and names_only_former_members:
         firsts = [url for status in statuses for url in member_urls(status.member.clientURLs)[:1]]
-        return dict(zip(config.endpoints, firsts, strict=False))  # the file names only members that were left behind
+        return dict(zip(config.endpoints, firsts, strict=False))
     return moved
 
 

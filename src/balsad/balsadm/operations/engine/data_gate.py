@@ -45,7 +45,7 @@ from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.write_loss.corrected_estimate import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
-from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss, with_earlier_losses
+from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss, LostWrites, V2Loss, with_earlier_losses
 from balsad.balsadm.texts import Note
 
 LOST_WRITES: Final = "lost_writes"
@@ -104,7 +104,9 @@ class DataGate:
         self._journal = journal
         self._output = output
         self._was_serving = False
+        """Whether the members to be displaced had a quorum when the plan was shown."""
         self._stated: list[Item] = []
+        """The lines about lost writes that were last printed."""
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
         self._unread: list[str] = []
@@ -116,6 +118,7 @@ class DataGate:
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())
+        """The loss that the operator was shown. No greater loss is allowed."""
         if LOST_WRITES in journal.facts:
             output.result[LOST_WRITES] = self._announced.as_result()
 
@@ -148,7 +151,7 @@ class DataGate:
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
 
     def require_unchanged(self, displacement: Displacement) -> None:
-        """After the prompt, and before anything is stopped."""
+        """Raise PlanChanged if more would be lost than was announced. Call it after the prompt, before any stop."""
         if {host.name for host in displacement.hosts} <= set(self._announced.serving):
             return
         assessment = self._assess(displacement)
@@ -246,10 +249,13 @@ class DataGate:
     def _assess(
         self, displacement: Displacement, *, are_stopped: bool = False, compares_keys: bool = False
     ) -> _Assessment:
+        """Work out what would be lost now. For hosts that already have their new data, the announced loss is kept.
+
+        `are_stopped`: the members no longer run, so only their files count. `compares_keys`: also find the lost keys.
+        """
         are_placed = on_all(displacement.hosts, self._is_placed)
         hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
         names = [host.name for host in hosts]
-        earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
         if not hosts:
             return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
         positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
@@ -263,10 +269,28 @@ class DataGate:
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
             keys = with_earlier_losses(keys, self._announced.keys, names)
-        kept = ComparedKept(kept, keys)
+        lost = self._lost_writes(
+            displacement, ComparedKept(kept, keys), hosts, positions, serving, keys, has_placed_any=any(are_placed)
+        )
+        return _Assessment(lost, positions, bool(serving))
+
+    def _lost_writes(
+        self,
+        displacement: Displacement,
+        kept: Kept,
+        hosts: Sequence[MemberHost],
+        positions: Sequence[DataPosition],
+        serving: Sequence[DataPosition],
+        keys: tuple[KeyLoss, ...],
+        *,
+        has_placed_any: bool,
+    ) -> LostWrites:
+        """Combine the losses of the `hosts` that still have their old data with those announced for the others."""
+        names = [host.name for host in hosts]
+        earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
         unread = [position for position in positions if not kept.can_compare(position)]
         unexamined: Sequence[str] = ()
-        if any(are_placed):
+        if has_placed_any:
             unexamined = self._announced.unexamined
         elif not kept.is_complete(positions):
             without_log = _without_log(kept.witnesses(positions), hosts)
@@ -282,7 +306,7 @@ class DataGate:
         listed = [member for position in positions if position.has_writes for member in position.members]
         known_urls = self._announced.peer_urls
         earlier_v2 = [loss for loss in self._announced.v2 if loss.member not in names]
-        lost = LostWrites(
+        return LostWrites(
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
             damaged=damaged,
@@ -293,10 +317,9 @@ class DataGate:
             keys=keys,
             v2=(*earlier_v2, *displacement.lost_v2(hosts, positions)),
         )
-        return _Assessment(lost, positions, bool(serving))
 
     def _is_placed(self, host: MemberHost) -> bool:
-        """Nothing is moved before the plan is in the journal."""
+        """Whether this operation has already given the host its new data. It cannot have before the journal began."""
         return PLAN in self._journal.done and supervisor_of(host).is_placed(self._journal.stamp)
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
@@ -313,6 +336,7 @@ class DataGate:
         serving = _with_majority(positions, responses, processes)
         if serving == _with_majority(positions, responses, processes.keys() - {host.name for host in silent}):
             return serving
+        # The result depends on processes that do not respond. One in a crash loop does not count.
         crashes = on_all(silent, lambda host: self._crashes(host, processes[host.name]))
         crashed = {host.name for host in compress(silent, crashes)}
         return _with_majority(positions, responses, processes.keys() - crashed)

@@ -41,6 +41,7 @@ def compare_displaced(
     """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
+    # Equal logs do not prove equal keys, so hashes are compared if a running member seems to lose nothing.
     seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
     hashes = compare_hashes(cluster) if seems_complete else None
     may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
@@ -58,7 +59,9 @@ def compare_displaced(
                 keys = _read_files(host, first, with_uncommitted=needs_log)
             # The kept keys are read second, so that a running cluster is not behind.
             comparison = compare(read_kept_keys(0), keys)
-            if comparison.theirs.may_be_earlier_state and comparison.theirs.own and isinstance(kept, KeptCluster):
+            # Keys that only the member has may simply have been deleted since it fell behind.
+            may_only_lag = comparison.theirs.may_be_earlier_state and comparison.theirs.own
+            if may_only_lag and isinstance(kept, KeptCluster):
                 comparison = _compare_at_its_revision(read_kept_keys, keys) or comparison
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
@@ -87,7 +90,7 @@ def _read_files(host: MemberHost, position: DataPosition, *, with_uncommitted: b
 
 
 def _compare_at_its_revision(read_kept_keys: Callable[[int], KeySet], keys: KeySet) -> Comparison | None:
-    """Compare with the kept data as it was at the member's revision. None unless it has had exactly these keys."""
+    """Compare with the kept data as it was at the member's revision. None unless it had exactly these keys then."""
     with suppress(CompactedError):
         earlier = read_kept_keys(keys.revision)
         if earlier.entries == keys.entries:

@@ -76,7 +76,8 @@ def probe_after_election(session: ClusterSession) -> list[MemberStatus]:
         members = session.probe()
         voters = [member for member in members if not member.member.isLearner]
         serving, responding = sum(map(is_in_quorum, voters)), sum(member.is_alive for member in voters)
-        if not serving < quorum_of(len(voters)) <= responding or time.monotonic() > deadline:
+        may_be_electing = serving < quorum_of(len(voters)) <= responding
+        if not may_be_electing or time.monotonic() > deadline:
             return members
         time.sleep(TIMING.poll_s)
 
@@ -104,7 +105,7 @@ def check_ready(cluster: ClusterClient, *, cures: str = "") -> list[MemberStatus
 
 
 def _require_lasting(members: Sequence[MemberStatus], *, is_planned: bool) -> None:
-    """A supervisor may be about to stop a healthy member."""
+    """Refuse if a supervisor is about to stop one of the members that serve."""
     serving = {member.name: member.member.peerURLs for member in filter(is_in_quorum, members)}
     require_lasting(serving, is_planned=is_planned)
 
@@ -131,7 +132,7 @@ def _require_no_alarm(members: Sequence[MemberStatus], cures: str) -> None:
 
 
 def refuse_finalizing(members: Sequence[MemberStatus], others: Sequence[MemberStatus], name: str) -> None:
-    """The last member of the old series keeps the cluster version from rising. No journal is needed to see that."""
+    """Refuse to remove the last member of the old release series: the cluster version would rise for good."""
     if oldest_series(members) < oldest_series(others):
         raise Problem("member-held-back", code=REFUSED, member=name, version=series_name(oldest_series(others)))
 
@@ -139,7 +140,10 @@ def refuse_finalizing(members: Sequence[MemberStatus], others: Sequence[MemberSt
 def report_finalizing(
     output: Reporter, cluster: ClusterClient, leaving: MemberStatus, others: Sequence[MemberStatus]
 ) -> None:
-    """Warn if a member that is down was the held-back one. It must be possible to replace or remove it all the same."""
+    """Warn if the removal of a member that is down lets the cluster version rise.
+
+    It is no refusal, because it must be possible to replace or remove a member that is down.
+    """
     source = next((member for member in others if member.is_healthy), None)
     if leaving.is_alive or source is None:
         return

@@ -24,6 +24,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.repair_lock import MISSING, LockStore
 from balsad.balsadm.hosts.transport.machine import on_all
 
+_NO_HOLDER: Final = "-"
+"""Passed instead of the text of a lock that may be replaced."""
 _UNRENEWED_TTL_S: Final = 60
 """For a lock whose mark has no `#`. Its holder never renews it."""
 
@@ -53,6 +55,7 @@ class Owner:
 
     @property
     def mark(self) -> str:
+        """The end of the lock's text, after the user's name: `@HOST TIME UTC #TOKEN`."""
         return f"{self.origin} #{self.token:08x}"
 
     def has_written(self, text: str) -> bool:
@@ -67,9 +70,14 @@ class LockedError(Problem):
 
 
 class _Trace(Enum):
+    """What a host shows of the time since an operation's lock expired."""
+
     MARKED = auto()
+    """The operation's own lock is still there."""
     MISSING = auto()
+    """Its lock is gone, although an operation has stored a lock there before."""
     REPAIRED = auto()
+    """A later operation has moved the member's data aside."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,11 +105,11 @@ class HostLock:
         return link.text
 
     def take(self, *, creates: bool = False) -> bool:
-        """Returns False if there is no data dir, unless it `creates` one. Raises LockedError."""
+        """Take the lock. Returns False if there is no data dir, unless it `creates` one. Raises LockedError."""
         text = (os.environ.get("SUDO_USER") or os.environ.get("USER") or str(os.getuid())) + self.owner.mark
-        holder = self._store.take(text, "-", creates=creates)
-        if holder and holder != MISSING:
-            holder = self._store.take(text, self.await_free() or "-", creates=creates)
+        holder = self._store.take(text, _NO_HOLDER, creates=creates)
+        if holder and holder != MISSING:  # replace that holder's lock once it has expired
+            holder = self._store.take(text, self.await_free() or _NO_HOLDER, creates=creates)
         if holder and holder != MISSING:
             raise self._refusal(holder)
         return not holder

@@ -1,4 +1,7 @@
-"""A member that joins without data gets a snapshot from the leader, or its whole log if that is still complete."""
+"""Waits for a member that joins without data, and works around the defects of etcd that affect such a member.
+
+It gets a snapshot from the leader, or the leader's whole log if that is still complete.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,7 @@ def restart_for_logins(
 
 
 def persist_received_db(host: MemberHost) -> None:
-    """For a member that has caught up. Raises Problem.
+    """Sync the directory of the db file of a member that has caught up. Raises Problem.
 
     etcd does not sync the rename with which it adopts the leader's snapshot. If a power cut undoes that, etcd 3.5
     starts on its empty db, which by then has the snapshot's index.
@@ -81,10 +84,15 @@ def persist_received_db(host: MemberHost) -> None:
 def free_replayed_history(
     cluster: ClusterClient, pass_gate: Callable[[Disruption], object], member_id: int, name: str
 ) -> None:
-    """The log has no defragmentations, so a member that replays it can exceed a quota that the others are below."""
+    """Defragment a member that has just joined, and clear its alarm, if it has reached its quota.
+
+    The log has no defragmentations, so a member that replays it can exceed a quota that the others are below.
+    """
     member = cluster.caught_up(member_id, name)
     assert member.status is not None
-    if 0 < (cluster.quota_bytes(member) or 0) <= member.status.dbSize or (member_id, "NOSPACE") in cluster.alarms():
+    quota_bytes = cluster.quota_bytes(member) or 0  # 0: unlimited or unknown
+    is_full = 0 < quota_bytes <= member.status.dbSize
+    if is_full or (member_id, "NOSPACE") in cluster.alarms():
         pass_gate(Disruption(name=member.name, member_id=member_id, may_pause=True))
         cluster.at(member.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
         cluster.clear_alarm("NOSPACE", member_id)

@@ -68,7 +68,10 @@ def journaled_stamps(repairs: str) -> set[str]:
 
 
 def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]:
-    """`journaled` are the stamps of the operations that this machine knows. Raises Problem."""
+    """List the old data that repairs have left on a host. Raises Problem.
+
+    `journaled` are the stamps of the operations that this machine knows.
+    """
     from balsad.balsadm.hosts.directories import sizes_beside  # `status` needs only this machine's files
     from balsad.balsadm.hosts.transport.machine import machine_of
 
@@ -81,10 +84,13 @@ def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]
     ]
     leftovers = []
     for path, size in sizes_beside(machine_of(host), paths).items():
-        if (match := _OF_REPAIR.search(path)) and ("_" in match[1] or match[1] in journaled):
-            with suppress(ValueError):  # no time of a repair
-                at = time_of(match[1])
-                leftovers.append(Leftover(host=host, path=path, size=size, stamp=match[1], at=at))
+        if (match := _OF_REPAIR.search(path)) is None:
+            continue
+        stamp = match[1]
+        has_random_suffix = "_" in stamp
+        if has_random_suffix or stamp in journaled:
+            with suppress(ValueError):  # the digits are not a valid time
+                leftovers.append(Leftover(host=host, path=path, size=size, stamp=stamp, at=time_of(stamp)))
     return leftovers
 
 

@@ -51,7 +51,7 @@ _NAMES: Final = (Cause.UNRESOLVED, Cause.MISRESOLVED)
 _CLOSED: Final = (Cause.PORT_BLOCKED, Cause.ADDRESS_FOREIGN)
 _DISTRUST: Final = (Cause.CERTIFICATE_ISSUER, Cause.CA_FILE)
 _PREVENT_JOINING: Final = (*_NAMES, *_CLOSED, *_DISTRUST, Cause.CERTIFICATE_USAGE, Cause.CLIENT_URL_COPIED)
-"""An operation rewrites the settings that the other causes are about, or checks them when it plans that."""
+"""The causes for which an operation is refused. The others are about settings that it rewrites or checks itself."""
 
 
 def refuse_broken_links(
@@ -77,7 +77,7 @@ def refuse_broken_links(
 
 
 def refuse_unresolved_names(texts: Texts, hosts: Sequence[MemberHost]) -> None:
-    """For a member that is not installed yet, the first link is all that can be followed."""
+    """Refuse peer URLs whose host names resolve wrongly. Nothing more can be checked before a member is installed."""
     nodes = [Node(name=host.name, peer_urls=host.peer_urls, host=host) for host in hosts]
     if all(as_address(hostname_of(url)) for node in nodes for url in tcp_urls(node.peer_urls)):
         return
@@ -108,12 +108,12 @@ def refuse_unverifiable(connection: Connection, hosts: Sequence[MemberHost]) -> 
 
 
 def _has_reachable_files(host: MemberHost) -> bool:
-    """Those of a pod are in a Secret, and its network is Kubernetes' matter."""
+    """False for a pod: its certificates are in a Secret, and Kubernetes manages its network."""
     return supervisor_of(host).is_data_reachable_while_running
 
 
 def _planned_node(host: MemberHost, *, serves: bool) -> Node:
-    """What starts the member counts, not a process that may still run with other settings."""
+    """Describe a member by the settings of its next start, not by a process that may still run with others."""
     node = Node(name=host.name, peer_urls=host.peer_urls, host=host, serves=serves, is_running=True)
     server = reinspect(host).next_start if host.is_certain else None
     with suppress(Problem):
@@ -122,7 +122,10 @@ def _planned_node(host: MemberHost, *, serves: bool) -> Node:
 
 
 def _refuse_separated(nodes: Sequence[Node], joining: Collection[str], closed: Collection[tuple[str, str]]) -> None:
-    """Closed ports that do not prevent the repair are left to its verification."""
+    """Refuse if closed ports would keep a member from joining. `closed` has pairs of source and target names.
+
+    Closed ports that do not prevent the repair are left to its verification.
+    """
     peers = [node for node in nodes if node.name not in joining and node.host is not None]
     for node, other in permutations(nodes, 2):
         if node.name not in joining or (other.name, node.name) not in closed:
@@ -185,7 +188,7 @@ def _reaches(source: Node, target: Node) -> bool:
 
 
 def _fails(source: Node, target: Node) -> bool:
-    """Whether a failure means something: the host reaches its own member, so it is in the members' network."""
+    """Whether `source` cannot connect to `target`, although it reaches itself and so is in the members' network."""
     return not _reaches(source, target) and _reaches(source, source)
 
 
@@ -197,6 +200,10 @@ def _require_other_evidence(
     unobserved: Sequence[str],
     witnesses: Sequence[str],
 ) -> None:
+    """Require substitute evidence for a peer port that the `unobserved` members could not test.
+
+    The module's docstring lists what counts. `witnesses` are the hosts that did connect.
+    """
     sources = ", ".join(unobserved)
     report = partial(output.find, about=name, url=urls[0], sources=sources)
     if witnesses:

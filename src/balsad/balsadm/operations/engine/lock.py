@@ -118,7 +118,10 @@ class ClusterLock:
             renewer.forget_lapse()
 
     def release(self, *, has_succeeded: bool = True, is_interrupted: bool = False) -> None:
-        """A lock that cannot be reached expires by itself, so an interrupted operation does not wait for its host."""
+        """Release all locks. With `is_interrupted`, those on the hosts only expire, and so still name their owner.
+
+        An interrupted operation does not wait for a silent host, whose lock expires by itself.
+        """
         silent = {renewer for renewer in self._host_renewers if is_interrupted and renewer.is_overdue}
         on_all(self._renewers, lambda renewer: renewer.stop(waits=renewer not in silent))
         reached = [lock for renewer, lock in self._host_renewers.items() if renewer not in silent]
@@ -148,6 +151,7 @@ class GuardedClaim:
 
 
 def attempt_release(release: Callable[[], None]) -> None:
+    """Release one lock, and ignore a failure: the lock then expires by itself."""
     with suppress(*FAILURES):
         release()
 

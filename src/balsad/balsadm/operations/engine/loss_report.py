@@ -17,7 +17,10 @@ from balsad.balsadm.texts import Note
 
 
 def describe_lost_writes(lost: LostWrites, with_data: Collection[str] = ()) -> list[Item]:
-    """`with_data` are the members whose files have writes."""
+    """Return the plan's lines about lost keys, members that could not be compared, and lost users and leases.
+
+    `with_data` are the members whose files have writes.
+    """
     writes = [loss for loss in lost.members if loss.kind != LossKind.NO_KEYS]
     compared = [loss for loss in lost.keys if loss.own.count or loss.conflicts.count or loss.deleted.count]
     items: list[Item] = [Detail(_evidence(loss)) for loss in writes]
@@ -35,6 +38,7 @@ def describe_lost_writes(lost: LostWrites, with_data: Collection[str] = ()) -> l
         fields = {"member": v2.member, "count": v2.count, "prefixes": ", ".join(v2.prefixes)}
         items.append(Note("loss.v2-unknown" if v2.count is None else "loss.v2", fields))
 
+    # The members of which it is unknown what they lose.
     doubted = {name for loss in compared if _is_possible(loss) for name in loss.members}
     items += _about("loss.uncompared", (name for name in lost.uncompared if name not in doubted))
     items += map(Detail, _about("loss.uncompared", (name for name in lost.uncompared if name in doubted)))
@@ -42,6 +46,7 @@ def describe_lost_writes(lost: LostWrites, with_data: Collection[str] = ()) -> l
     items += _about("loss.unexamined", (name for name in lost.unexamined if name not in has_files))
     items += _about("loss.incomplete", (name for name in lost.unexamined if name in has_files))
 
+    # What is lost besides keys.
     by_log = (loss.member for loss in writes if loss.kind != LossKind.REVISIONS and loss.member not in lost.keys_only)
     items += map(Brief, _about("state-loss.own", by_log))
     items += _about("state-loss.auth", (loss.member for loss in lost.members if loss.auth))
@@ -62,6 +67,7 @@ def ways_back(copy: str, objects: LostObjects | None, merge: Note | None, digest
 
 
 def _about(text_id: str, names: Iterable[str]) -> list[Note]:
+    """One note that names these members; none if there are no names."""
     members = ", ".join(names)
     return [Note(text_id, {"members": members})] if members else []
 
@@ -84,21 +90,21 @@ def _count_writes(losses: Collection[Loss], comparisons: Iterable[KeyLoss]) -> I
 
 
 def _is_possible(loss: KeyLoss) -> bool:
+    """Whether the loss is possible but unproven: the surviving data may have deleted these keys on purpose."""
     return loss.may_be_deleted and loss.judgement is not Judgement.NOTHING
 
 
 def _describe_keys(loss: KeyLoss) -> Iterator[Item]:
     if _is_possible(loss):
         heading, own = "key-loss.possible", "key-loss.doubtful"
+    elif loss.judgement is Judgement.NOTHING:
+        heading, own = "key-loss.minor", "key-loss.own"
     else:
-        heading, own = "key-loss.minor" if loss.judgement is Judgement.NOTHING else "key-loss.proven", "key-loss.own"
+        heading, own = "key-loss.proven", "key-loss.own"
     yield from _about(heading, sorted(loss.members))
     leased = 0
-    for text_id, keys in {
-        own: loss.own,
-        "key-loss.conflicts": loss.conflicts,
-        "key-loss.deleted": loss.deleted,
-    }.items():
+    groups = {own: loss.own, "key-loss.conflicts": loss.conflicts, "key-loss.deleted": loss.deleted}
+    for text_id, keys in groups.items():
         count = keys.count if keys.tally is None else keys.tally.count
         leased += keys.count - count
         if count:

@@ -58,7 +58,7 @@ class ExitCheck:
         return time.monotonic() - self._began
 
     def require_alive(self) -> None:
-        """Most members are back before their host is first asked."""
+        """Raise Problem if two polls in a row find that the member has exited. Most are back before the first."""
         if time.monotonic() - self._polled_at < TIMING.quiet_s:
             return
         has_exited = self._watch.poll_or_unknown() is Liveness.EXITED
@@ -118,6 +118,7 @@ def require_usable(cluster: ClusterClient, host: MemberHost, old_urls: Sequence[
 
 
 def require_applied(change: MemberChange, member: MemberStatus) -> None:
+    """Require that the member runs the version and the settings that the change was to give it."""
     assert member.status is not None
     if change.version and not f"{member.status.version}.".startswith(f"{change.version}."):
         raise Problem("roll-version", member=member.name, found=member.status.version, expected=change.version)

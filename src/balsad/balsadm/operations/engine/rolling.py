@@ -143,12 +143,12 @@ class RollingOperation(Operation[P]):
         return bool(self.cures)
 
     def way_forward(self) -> list[Advice]:
-        """The member whose restart was interrupted may be stopped."""
+        """Advise first to restart the member whose restart was interrupted, because it may be stopped."""
         name = restarting_member(self.journal)
         return [balsadm("restart", name), balsadm("doctor")] if name else super().way_forward()
 
     def fail(self, problem: Problem) -> Problem:
-        """A member that has died since its change gets its old files back. This needs no API."""
+        """End the roll. A member that has died since its change first gets its old files back, which needs no API."""
         for step_id, change in self._rolled.items():
             if step_id in self.journal.done and change.files and not self.is_urgent:
                 with suppress(HostUnreachable):
@@ -168,7 +168,7 @@ class RollingOperation(Operation[P]):
             name, finished = change.host.name, [earlier.host.name for earlier in changes[:number]]
             step_id = _step_id(change, phase)
             places = {"member": name, "host": change.host.place}
-            is_observed = not number and (len(changes) > 1 or bool(change.files))
+            is_observed = number == 0 and (len(changes) > 1 or bool(change.files))
             roll = partial(self._roll, change, step_id, finished, is_observed=is_observed)
             disruption = Disruption(name=name, is_planned=True, may_pause=True, cures=self.cures, host=change.host)
             steps.append(Step(step_id, roll, places, disruption))
@@ -229,6 +229,7 @@ class RollingOperation(Operation[P]):
             raise self.fail(problem) from None
 
     def _roll(self, change: MemberChange, step_id: str, finished: Sequence[str], *, is_observed: bool) -> None:
+        """Change, restart and check one member, and undo its change if it fails. `finished` are already restarted."""
         name, members, runtime = change.host.name, self.cluster.probe_if_up(), self.runtime
         if self.journal.facts.get(_RESTARTING) != step_id:
             self._require_restartable(change, members)
@@ -256,7 +257,7 @@ class RollingOperation(Operation[P]):
         observation.await_dependents(self.cluster, change.host)  # before the next host's are stopped too
 
     def _require_restartable(self, change: MemberChange, members: Sequence[MemberStatus]) -> None:
-        """The plan has checked this too, but may be days old. A refusal ends the operation."""
+        """Check the member's files and program again, because the plan may be days old. A refusal ends the roll."""
         status = next((member.status for member in members if member.name == change.host.name), None)
         try:
             require_intact_files(reinspect(change.host))

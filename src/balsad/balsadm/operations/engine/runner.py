@@ -115,8 +115,9 @@ class Runner:
 
     @contextmanager
     def prepared(self, *, supersedes: bool = False, within: str = "") -> Iterator[Journal]:
-        """`supersedes`: an interrupted operation is no obstacle, and is abandoned when this one begins.
+        """Yield a new journal, whose directory is removed again unless the operation begins.
 
+        `supersedes`: an interrupted operation is no obstacle, and is abandoned when this one begins.
         `within`: the ID of an interrupted operation that is no obstacle either, and can be resumed afterwards.
         """
         earlier = self.interrupted
@@ -140,7 +141,10 @@ class Runner:
         make_plan: Callable[[], P | None],
         goal: Goal[P],
     ) -> bool:
-        """Returns False if there is nothing to do, and the goal holds. `make_plan` changes nothing, and runs twice."""
+        """Plan, confirm, lock and run an operation. Returns False if there is nothing to do, and the goal holds.
+
+        `make_plan` changes nothing, and runs twice: before the prompt, and under the lock.
+        """
         assert isinstance(goal, kind.GOAL)
         cluster.output = self.output
         earlier, within = journal.supersedes, {WITHIN: journal.outer.id} if journal.outer else {}
@@ -171,13 +175,7 @@ class Runner:
             verification.verify_unchanged(self.session, cluster, self.output, lambda survey: goal.require(survey, None))
             return False
         cluster_lock.await_free_hosts(operation.intent().hosts)
-        if earlier is not None:
-            with self.output.findings_as("cost"):
-                self.output.find("abandons-operation", about=earlier.id)
-        self.output.add_cost(*describe_removals(operation))
-        if (displacement := operation.displacement()) is not None:
-            FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
-            journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
+        self._announce_costs(operation, data_gate)
         directories = [host.data_dir for host in operation.intent().hosts]
         self.output.outline_plan((kind, [step.id for step in operation.steps()], directories))
         self.confirm(self._remaining_steps(operation))
@@ -196,6 +194,17 @@ class Runner:
             with self._reporting_interruption(operation):
                 self._perform(operation, cluster_lock, claim, baseline, data_gate)
         return True
+
+    def _announce_costs(self, operation: Operation[Any], data_gate: DataGate) -> None:
+        """Report the operation that is abandoned, the members that are removed, and the writes that are lost."""
+        journal = operation.journal
+        if journal.supersedes is not None:
+            with self.output.findings_as("cost"):
+                self.output.find("abandons-operation", about=journal.supersedes.id)
+        self.output.add_cost(*describe_removals(operation))
+        if (displacement := operation.displacement()) is not None:
+            FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
+            journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
 
     def resume(self, journal: Journal, *, timeout_s: float | None = None, is_dry_run: bool = False) -> None:
         """Run the remaining steps. `timeout_s` replaces the plan's --timeout.
@@ -295,6 +304,7 @@ class Runner:
         return self.output.text(step.text_id or f"step.{step.id.partition(':')[0]}", **step.places)
 
     def _begin(self, operation: Operation[Any], cluster_lock: lock.ClusterLock, baseline: Baseline) -> None:
+        """Lock the hosts that change, abandon a superseded operation, and write the plan to the journal."""
         journal = operation.journal
         # Only now: this creates a missing data dir, which the second plan must not see.
         try:
@@ -326,6 +336,7 @@ class Runner:
         baseline: Baseline,
         data_gate: DataGate,
     ) -> None:
+        """Run the remaining steps, each after a check of the lock and the quorum gate, and verify the result."""
         journal, output = operation.journal, self.output
         interrupted = set(journal.begun)
 
@@ -395,7 +406,7 @@ class Runner:
         output.show(Report(next_steps=operation.runtime.data_gate.advise_merge(operation.intent().hosts)))
 
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:
-        """Not a next command, because only the operator knows whether the host will return."""
+        """Say how to continue without a lost host. It is no next command: only the operator knows if it returns."""
         intent, listed = operation.intent(), operation.listed_as(name)
         if listed and name in intent.started:
             command = balsadm("member remove", listed, "--gone")
@@ -506,7 +517,7 @@ def kind_of(journal: Journal) -> type[Operation[Any]]:
 
 
 def _keep_contact(cluster: ClusterClient, members: Sequence[MemberStatus], disruption: Disruption) -> None:
-    """The member that is about to stop may be the only endpoint, as on its own host."""
+    """Add the other voters as endpoints if the member that is about to stop is the only one, as on its own host."""
     voters = (member for member in members if gate.is_in_quorum(member) and not member.member.isLearner)
     others = [member.endpoint for member in voters if member.is_alive and member.name != disruption.name]
     if set(others).isdisjoint(cluster.client.endpoints):
@@ -563,6 +574,7 @@ def _releasing_members(cluster_lock: lock.ClusterLock, journal: Journal) -> Iter
 
 @contextmanager
 def _releasing(cluster_lock: lock.ClusterLock, journal: Journal) -> Iterator[None]:
+    """Release the lock after the block. While a journal remains open, the hosts keep their expired locks."""
     has_succeeded = False
     try:
         yield

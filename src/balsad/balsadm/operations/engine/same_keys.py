@@ -150,6 +150,7 @@ def _common_revision(cluster: ClusterClient, members: Sequence[MemberStatus]) ->
 
 
 def _comparable_hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: int) -> _Digests | None:
+    """Return the members' hashes at one revision; None if a write or a compaction has made them incomparable."""
     try:
         responses = _hashes(cluster, members, revision)
     except CompactedError:
@@ -188,7 +189,8 @@ def file_digest(path: str) -> str:
                 row, at = data[at : at + key_size], at + key_size + value_size
                 if value_size:  # a restore marks its new revision with an empty row
                     stored = StoredKeyValue.FromString(data[at - value_size : at])
-                    digests[stored.key] = 0 if schema.decode_revision(row)[2] else _key_digest(stored)
+                    _, _, is_tombstone = schema.decode_revision(row)
+                    digests[stored.key] = 0 if is_tombstone else _key_digest(stored)
     return f"{sum(digests.values()):x}"
 
 

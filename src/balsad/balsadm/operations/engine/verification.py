@@ -82,6 +82,7 @@ def verify_unchanged(
 
 
 def _require_service(survey: FinalState, intent: Intent) -> None:
+    """Require writes, free space, new processes, running dependent services and open peer ports."""
     cluster, output, hosts = survey.cluster, survey.output, survey.baseline.hosts
     healthy = [member for member in survey.members if member.is_healthy]
     cluster.follow([member.endpoint for member in healthy if not member.member.isLearner])
@@ -96,7 +97,7 @@ def _require_service(survey: FinalState, intent: Intent) -> None:
 
 
 def _require_free_disk(host: MemberHost) -> None:
-    """A member on a full disk acknowledges the test write, because its WAL is preallocated, and exits moments later."""
+    """Require free space. On a full disk, the test write succeeds in the preallocated WAL, and then etcd exits."""
     if not host.data_dir or not supervisor_of(host).is_data_reachable_while_running:
         return
     try:
@@ -160,7 +161,7 @@ def _require_space(
     *,
     is_goal: bool,
 ) -> None:
-    """`is_goal`: whether the operation was meant to free space, and so has failed without it."""
+    """Warn about a database that is almost at its quota. `is_goal`: the operation was to free space, and fails."""
     for member in members:
         assert member.status is not None
         used, quota = member.status.dbSizeInUse, cluster.quota_bytes(member)
@@ -176,7 +177,7 @@ def _require_space(
 
 
 def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
-    """0 without a limit."""
+    """Read the quota from the settings of the member's process; 0 without a limit."""
     installation = next((reinspect(host) for host in hosts if host.name == name), None)
     if installation is not None and installation.running is not None:
         is_unlimited = installation.running.flags.get("quota-backend-bytes", "").startswith("-")
@@ -186,4 +187,5 @@ def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
 
 
 def quota_command(size: int) -> NextCommand:
+    """The command that sets the quota to twice this size."""
     return restart_with({"quota-backend-bytes": 2 * size})

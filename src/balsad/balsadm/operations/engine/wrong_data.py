@@ -73,6 +73,7 @@ def _read_boot_ids(intent: Intent) -> dict[str, str]:
 
 
 def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -> None:
+    """Mark the member's data as wrong, stop it if the quorum allows, and add the advised repair to `problem`."""
     cluster, output = operation.cluster, operation.runtime.output
     members = cluster.probe()
     # If the others differ among themselves, it may be the leader that is wrong. The next survey counts their votes.

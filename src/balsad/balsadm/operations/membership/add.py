@@ -157,6 +157,7 @@ def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], st
 
 
 def _choose_model(output: Reporter, members: Sequence[Installation], request: AddRequest) -> Installation:
+    """Choose the *model*: the existing member whose program, settings and certificates the new one copies."""
     for member in members:
         member.refuse_owned(Task.ADD_MEMBER)
         if member.installer is Installer.KUBEADM:
@@ -173,7 +174,10 @@ def _choose_model(output: Reporter, members: Sequence[Installation], request: Ad
 
 
 def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
-    """A new member gets the established release, not one that is on trial: a rollback would not cover it."""
+    """Rank a possible model: etcd before balsad, an older version before a newer one, an unknown release last.
+
+    A new member gets the established release, not one that is on trial: a rollback would not cover it.
+    """
     release = installed_release(member)
     return (True, ()) if release is None else (bool(release.balsad), numbers(release.version))
 
@@ -308,7 +312,10 @@ class AddMember(MembershipChange[AddPlan]):
             raise Problem("learner-gone", member=self.plan.installation.host.name)
 
     def _await_caught_up(self) -> None:
-        """etcd would promote at 90 % of the leader's log index, which can be millions of entries behind."""
+        """Wait until the learner has applied what the leader had committed at the previous check.
+
+        etcd would promote at 90 % of the leader's log index, which can be millions of entries behind.
+        """
         plan, committed = self.plan, 0
 
         def check(members: list[MemberStatus]) -> bool | None:
@@ -350,7 +357,7 @@ class AddMember(MembershipChange[AddPlan]):
         record_progress(self.runtime.session, cluster)
 
     def _require_release(self) -> None:
-        """A learner with another release can still be removed without a trace."""
+        """Require the cluster's release now, while the learner can still be removed without a trace."""
         runtime, members = self.runtime, self.cluster.probe()
         survey = FinalState(
             session=runtime.session,
@@ -364,7 +371,7 @@ class AddMember(MembershipChange[AddPlan]):
                 survey.require_established_release(member)
 
     def _require_peer_ports(self) -> None:
-        """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
+        """Require open peer ports now, while the learner can still be removed without a risk to the quorum."""
         urls = {member.name: member.member.peerURLs for member in self.cluster.probe() if member.is_alive}
         links.require_peer_ports(
             self.runtime.output, self.runtime.baseline.hosts, urls, [self.plan.installation.host.name]
@@ -372,11 +379,12 @@ class AddMember(MembershipChange[AddPlan]):
 
     @contextmanager
     def _removing_learner_on_failure(self) -> Iterator[None]:
+        """If the block fails, remove the learner, move its data aside, and end the operation."""
         try:
             yield
         except Problem as problem:
             self.explain_failure(problem, [self.plan.installation.host])  # before the member is stopped
-            member = next(iter(self.cluster.until("members", lambda: [self._find()])))
+            (member,) = self.cluster.until("members", lambda: [self._find()])  # a bare None would mean "try again"
             if member is not None and not member.isLearner:
                 raise  # the promotion succeeded after all; resuming verifies it
             if member is not None:

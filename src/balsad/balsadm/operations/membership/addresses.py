@@ -64,7 +64,8 @@ def host_of(url: str) -> str:
 
 
 def format_url(scheme: str, host: str, port: int | None) -> str:
-    return f"{scheme}://{f'[{host}]' if ':' in host else host}{f':{port}' if port else ''}"
+    bracketed = f"[{host}]" if ":" in host else host
+    return f"{scheme}://{bracketed}:{port}" if port else f"{scheme}://{bracketed}"
 
 
 def with_host(url: str, host: str) -> str:
@@ -125,6 +126,7 @@ def readdressed(
     # Local clients keep working when a member moves away from the loopback address.
     listened = split_urls(values.get("listen-client-urls", ""))
     urls["listen-client-urls"] += [url for url in listened if host_of(url) in ("localhost", "127.0.0.1", "::1")]
+    # The peer listener follows a new scheme or port.
     old, new = urlsplit(next(iter(old_urls), "")), urlsplit(peer_urls[0])
     urls["listen-peer-urls"] = [
         format_url(new.scheme, host_of(url), new.port) if urlsplit(url).port == old.port else url
@@ -133,10 +135,9 @@ def readdressed(
     client_ports = {urlsplit(url).port for url in urls["listen-client-urls"]} - {None, 0}
     if new.port != old.port and new.port in client_ports:
         raise Problem("peer-port-is-client-port", code=REFUSED, url=peer_urls[0], host=machine.place)
-    for url in (url for name in _LISTEN_URLS for url in urls[name] if host_of(url) == listen_address):
-        if is_host_specific(url):
-            require_assigned(machine, listen_address)
-            break
+    all_listened = (url for name in _LISTEN_URLS for url in urls[name])
+    if any(host_of(url) == listen_address and is_host_specific(url) for url in all_listened):
+        require_assigned(machine, listen_address)
     changes = {name: ",".join(dict.fromkeys(listed)) for name, listed in urls.items() if listed}
     return {name: value for name, value in changes.items() if value != values.get(name)}
 

@@ -28,6 +28,7 @@ from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership.addresses import host_of, source_addresses
 
 _DIALING: Final = (Role.PEER, Role.PEER_CLIENT)
+"""The roles of the certificates with which a member may connect to its peers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

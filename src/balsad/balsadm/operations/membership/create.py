@@ -200,7 +200,7 @@ class CreateCluster(Operation[CreatePlan]):
         cluster.client = make_client(session.connection, session.loop, session.console)
 
     def way_forward(self) -> list[Advice]:
-        """The command refuses a name that the cluster file has."""
+        """Advise `doctor` once the cluster is recorded: `cluster create` refuses a name that the cluster file has."""
         if "create-record" not in self.journal.done:
             return super().way_forward()
         return [of_cluster(balsadm("doctor"), self.plan.name)]
@@ -231,7 +231,7 @@ class CreateCluster(Operation[CreatePlan]):
         return Outcome(result=result, sentences=sentences, cluster_id=plan.new_cluster_id)
 
     def _etcdctl_command(self) -> str:
-        """With an etcdctl that this machine has. balsadm's own package has its code, but installs no such command."""
+        """A sample command, with an etcdctl that this machine has. balsadm's own package has only its code."""
         settings = self.plan.settings
         directories = (
             os.path.dirname(program.installed_path(self.plan.hosts[0], self.journal.stamp)),
@@ -243,7 +243,7 @@ class CreateCluster(Operation[CreatePlan]):
         return etcdctl_command(settings["endpoints"], files, "member", "list", program=words)
 
     def _create_ca(self) -> None:
-        """No host has a certificate yet, so an interrupted attempt is simply replaced."""
+        """Create the CA and balsadm's client certificate. No host has one yet, so an earlier attempt is replaced."""
         plan = self.plan
         make_private_directory(plan.pki_directory)
         ca = generate.create_ca(f"{plan.name[:50]} etcd CA", days=CA_DAYS_MIN)

@@ -161,11 +161,14 @@ def report_installation(output: Reporter, installation: InstallPlan) -> None:
     report_replaced(output, host, installation.replaced)
     if installation.has_failed_start:
         output.find("failed-start-replaced", severity="info", about=host.name, host=host.place)
-    if addresses.other_hosts(machine_of(model), model.client_urls, model.peer_urls) and not addresses.other_hosts(
-        machine_of(host), host.client_urls, host.peer_urls
-    ):
+    if _has_client_network(model) and not _has_client_network(host):
         urls = {"urls": ", ".join(host.client_urls), "model_urls": ", ".join(model.client_urls)}
         output.find("client-network-unknown", about=host.name, model=model.name, **urls)
+
+
+def _has_client_network(host: MemberHost) -> bool:
+    """Whether the member serves clients at an address that its peer URLs do not have."""
+    return bool(addresses.other_hosts(machine_of(host), host.client_urls, host.peer_urls))
 
 
 class _Names:
@@ -183,9 +186,8 @@ class _Names:
         """Only the last part changes, as in kubespray's `member-HOST.pem`."""
         directory, base = os.path.split(path)
         alternatives = "|".join(map(re.escape, sorted(self._new, key=len, reverse=True)))
-        return os.path.join(
-            directory, re.sub(rf"(?<![^\W_])({alternatives})(?![^\W_])", lambda m: self._new[m[1]], base)
-        )
+        whole_name = rf"(?<![^\W_])({alternatives})(?![^\W_])"  # with no letter or digit beside it
+        return os.path.join(directory, re.sub(whole_name, lambda match: self._new[match[1]], base))
 
 
 class HostOccupied(Problem):
@@ -240,7 +242,7 @@ def require_separate(hosts: Sequence[MemberHost]) -> None:
 
 
 def _model_settings(model: MemberHost) -> MemberSettings:
-    # The copies belong to no package and no other service, so they are edited in place.
+    """The model's settings, to be edited in place: their copies belong to no package and no other service."""
     return replace(reinspect(model).require_stored(), is_packaged=lambda path: False, other_readers=lambda path: ())
 
 
@@ -284,10 +286,12 @@ def _plan_certificates(
     values: Mapping[str, str],
     ca_keys: Sequence[KeyFile],
 ) -> Iterator[CertificateOrder]:
+    """Order a certificate like each of the model's, with the new member's names, unless the host has a usable one."""
     peers = [url for name, urls in new.cluster.items() if name != new.name for url in urls]
     # A certificate that all members share has all their addresses.
     others = {addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)}
     others |= set(addresses.source_addresses(machine_of(model), new.peer_urls))
+    # Names that the members require of a certificate must stay as they are.
     pinned = {name for key, value in values.items() if "-cert-allowed-" in key for name in value.split(",")}
     for file in inventory.files:
         if not certificates.is_transferable(file, model.name):
@@ -300,8 +304,9 @@ def _plan_certificates(
             continue
         key.public_key()  # reports a missing openssl
         renamed = {name: names.name(name) for name in (*pem.names(leaf), pem.common_name(leaf)) if name not in pinned}
-        removed = [name for name in pem.names(leaf) if name in renamed and (name in others or renamed[name] != name)]
-        added = [*needed, *(renamed[name] for name in removed if renamed[name] != name)]
+        of_model = {name for name, new_name in renamed.items() if new_name != name}
+        removed = [name for name in pem.names(leaf) if name in of_model or (name in renamed and name in others)]
+        added = [*needed, *(renamed[name] for name in removed if name in of_model)]
         if needed and Role.PEER_CLIENT in file.roles:
             added += addresses.source_addresses(machine_of(host), peers)
         yield CertificateOrder(
@@ -342,7 +347,7 @@ def _edited_files(settings: MemberSettings, installation: InstallPlan, stamp: st
 
 
 def install(installation: InstallPlan, journal: Journal) -> None:
-    """May be repeated after an interruption."""
+    """Put the program, certificates and settings on the host, and check that the settings apply. It is repeatable."""
     host, stamp = installation.host, journal.stamp
     if installation.copies_program:
         program.install_program(host, journal)

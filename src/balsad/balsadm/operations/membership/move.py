@@ -226,12 +226,11 @@ class MoveMember(MembershipChange[MovePlan]):
         done = Note("membership.moved", {"member": name, "urls": ", ".join(plan.client_urls)})
         # etcd notices only after minutes that the source address of its connections is gone.
         facts, remedy = {"address": plan.old_source}, supervisor_of(plan.change.host).restart_command()
+        old_source = Finding(id="move-old-source", about=name, remedy=remedy, facts=facts)
         return Outcome(
             result={**result, **urls},
             sentences=(done, Note("roll.files-kept", {"stamp": self.journal.stamp})),
-            findings=(Finding(id="move-old-source", about=name, remedy=remedy, facts=facts),)
-            if plan.old_source
-            else (),
+            findings=(old_source,) if plan.old_source else (),
         )
 
     def _save_snapshot(self) -> None:
@@ -276,7 +275,10 @@ class MoveMember(MembershipChange[MovePlan]):
             raise failure from problem
 
     def _require_own_address(self) -> None:
-        """An address that the host does not have may be translated to it, or be a typo for another server."""
+        """Require that the new address leads to this member: its port must close while the member is stopped.
+
+        An address that the host does not have may be translated to it, or be a typo for another server.
+        """
         plan, host, url = self.plan, self.plan.change.host, self.plan.peer_urls[0]
         if addresses.is_assigned(machine_of(host), addresses.host_of(url)):
             return
@@ -286,13 +288,13 @@ class MoveMember(MembershipChange[MovePlan]):
         supervisor_of(host).start()
         self._await_reachable()
         # A proxy accepts connections even while the member is stopped.
-        if is_open and not any(
-            response.responder_id == f"{plan.member_id:x}"
-            for response in self.cluster.memberships(
-                [addresses.with_host(own, addresses.host_of(url)) for own in plan.client_urls]
-            )
-        ):
+        if is_open and not self._responds_at(addresses.host_of(url)):
             raise Problem("address-of-other-server", member=host.name, url=url)
+
+    def _responds_at(self, address: str) -> bool:
+        """Whether the member itself responds at one of its client ports on this address."""
+        responses = self.cluster.memberships([addresses.with_host(url, address) for url in self.plan.client_urls])
+        return any(response.responder_id == f"{self.plan.member_id:x}" for response in responses)
 
     def _update(self) -> None:
         plan, cluster, host = self.plan, self.cluster, self.plan.change.host
@@ -311,10 +313,8 @@ class MoveMember(MembershipChange[MovePlan]):
 
         def has_new_urls() -> bool | None:
             wanted = (plan.member_id, set(plan.peer_urls), set(plan.client_urls))
-            return (
-                any((member.ID, set(member.peerURLs), set(member.clientURLs)) == wanted for member in self.listed())
-                or None
-            )
+            listed = [(member.ID, set(member.peerURLs), set(member.clientURLs)) for member in self.listed()]
+            return True if wanted in listed else None
 
         try:
             await_healthy(self.cluster, plan.change)

@@ -72,7 +72,7 @@ class Relocation:
         return [*installs, *reissue_steps(self.orders, journal.stamp)]
 
     def steps_after_stop(self, stamp: str) -> list[Step]:
-        """kubelet would restart a running pod as soon as its manifest changes."""
+        """The steps that edit settings. They follow the stop, because kubelet restarts a pod whose manifest changes."""
 
         def edit(changes: Sequence[MemberChange]) -> None:
             on_all(changes, lambda change: supervisor_of(change.host).change_files(change.files, stamp))
@@ -163,7 +163,10 @@ def plan_relocation(
 
 
 def without_force(output: Reporter, relocation: Relocation, hosts: Sequence[MemberHost]) -> Relocation:
-    """A leftover force-new-cluster would split the new cluster, and `restart` cannot remove it without a quorum."""
+    """Add the edits that remove a leftover force-new-cluster.
+
+    It would split the new cluster, and `restart` cannot remove it without a quorum.
+    """
     edited = {change.host.name for change in relocation.changes} | {new.host.name for new in relocation.installations}
     editable = [host for host in hosts if host.name not in edited and supervisor_of(host).starts_stored_settings]
     changes = [
@@ -184,7 +187,7 @@ def _as_configured(member: Installation) -> MemberHost:
 def _inspect(
     session: ClusterSession, member: KnownMember, find_host: Callable[[KnownMember], MemberHost]
 ) -> Installation:
-    """`problem` is set for a host without any server."""
+    """Find a member's host and the settings of its next start. `problem` is set for a host without any server."""
     settings = session.connection.host_settings(member.name)
     try:
         host = find_host(member)
@@ -203,17 +206,21 @@ def _inspect(
 def _plan_settings(
     output: Reporter, member: Installation, cluster: Mapping[str, Sequence[str]]
 ) -> tuple[MemberChange, NewUrls]:
+    """Plan the edits that give a member its name and peer URLs in `cluster`, and return the URLs it will have."""
     host, server = member.host, member.server
-    if server is not None and server.name != host.name and server.name in cluster:
+    if server is None:
+        output.find("address-unchecked", about=host.name, url=host.peer_urls[0])
+        return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=())
+    is_renamed = server.name != host.name
+    if is_renamed and server.name in cluster:
         raise Problem("url-of-another", code=REFUSED, member=host.name, url=host.peer_urls[0], other=server.name)
     is_editable = supervisor_of(host).starts_stored_settings and not member.installer.owns_files
-    is_renamed = server is not None and server.name != host.name
-    if server is not None and is_renamed and not is_editable and not server.pid:
+    if is_renamed and not is_editable and not server.pid:
         raise Problem("name-outdated", code=REFUSED, member=host.name, source=server.source, old=server.name)
-    if server is None or (set(server.peer_urls) == set(host.peer_urls) and not (is_renamed and is_editable)):
-        if server is None:
-            output.find("address-unchecked", about=host.name, url=host.peer_urls[0])
-        return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=server.endpoints if server else ())
+    has_peer_urls = set(server.peer_urls) == set(host.peer_urls)
+    gets_new_name = is_renamed and is_editable
+    if has_peer_urls and not gets_new_name:
+        return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=server.endpoints)
     if is_editable:
         settings = member.require_stored()
         changes = addresses.readdressed(settings.values, host.peer_urls, machine_of(host))
@@ -240,10 +247,11 @@ def _plan_settings(
 def _former_members(
     session: ClusterSession, members: Sequence[Installation], cluster: Mapping[str, Sequence[str]]
 ) -> tuple[KnownMember, ...]:
-    """By the settings that are about to change: which endpoints belonged to members that now have another address."""
+    """Return each member with the endpoints at its old addresses, according to the settings that will change."""
     old_hosts: dict[str, set[str]] = {name: set() for name in cluster}
     for server in (member.server for member in members if member.server is not None):
-        pairs = [item.partition("=")[::2] for item in server.flags.get("initial-cluster", "").split(",")]
+        entries = (entry.partition("=") for entry in server.flags.get("initial-cluster", "").split(","))
+        pairs = [(name, url) for name, _, url in entries]
         for name, url in (*pairs, *((server.name, url) for url in server.peer_urls)):
             if name in cluster:
                 old_hosts[name].add(addresses.host_of(url))

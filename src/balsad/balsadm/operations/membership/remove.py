@@ -83,7 +83,10 @@ def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone
 
 
 def _refuse_forgotten(session: ClusterSession, output: Reporter, member: MemberStatus) -> None:
-    """Members that have restarted empty list the one that still has the data as never started."""
+    """Refuse to remove a member that is listed as never started, if its host has writes that the cluster lacks.
+
+    Members that have restarted empty list the one that still has the data in that way.
+    """
     with output.muted():
         facts = take_survey(PlainInputs(session, output), Depth.ALL_HOSTS).facts
     for copy in facts.copies:
@@ -95,7 +98,10 @@ def _refuse_forgotten(session: ClusterSession, output: Reporter, member: MemberS
 
 
 def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: str) -> bool:
-    """A name that was never recorded may be a typo, and a member that has not started yet has no name."""
+    """Whether a member that was recorded earlier is no longer listed by a cluster with a quorum.
+
+    A name that was never recorded may be a typo, and a member that has not started yet has no name.
+    """
     former = [known for record in session.recorded for known in record.members if name in (known.name, known.id)]
     urls = {url for known in former for url in known.peer_urls}
     is_listed = any(

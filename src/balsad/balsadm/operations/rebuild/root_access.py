@@ -31,7 +31,7 @@ _HEALTH_BYTES_MAX: Final = 4096
 
 
 def has_root_role(session: ClusterSession, buckets: FileBuckets | StoredAuth) -> bool:
-    """Also true if authentication is disabled. Raises Problem."""
+    """Whether balsadm's credentials have the role root in this db, or authentication is off. Raises Problem."""
     if buckets.get(schema.AUTH, schema.AUTH_ENABLED) != b"\1":
         return True
     from balsad.server.auth.passwords import matches
@@ -76,7 +76,7 @@ def require_serving_without_login(cluster: ClusterClient, plan: ClusterPlan) -> 
 
 
 def _own_urls(host: MemberHost, plan: ClusterPlan) -> list[str]:
-    """A loopback address of another host would lead to this machine's member."""
+    """The member's client URLs, without the loopback addresses of another host, which would lead to this machine."""
     listed = [url for member in plan.old_members if member.name == host.name for url in member.client_urls]
     urls = HostWork(host, plan.stamp).serves_at() or host.client_urls or listed
     return [url for url in urls if not host.ssh or not is_loopback(hostname_of(url))]

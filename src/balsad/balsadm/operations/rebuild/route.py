@@ -110,9 +110,8 @@ def choose_route(
         if not db.has_root:
             return Route(Reason.NO_ROOT)
         releases = _releases(plan)
-        if not can_join_later(
-            releases[candidate], list(filter(None, releases.values())), db.series, has_auth=db.has_auth
-        ):
+        known = list(filter(None, releases.values()))
+        if not can_join_later(releases[candidate], known, db.series, has_auth=db.has_auth):
             return Route(Reason.CANNOT_JOIN)
     return Route(Reason.LARGE, candidate)
 
@@ -141,7 +140,10 @@ def route_of_survivor(session: ClusterSession, plan: ClusterPlan) -> tuple[Clust
 def route_of_file(
     session: ClusterSession, plan: ClusterPlan, path: str, *, is_serving: bool, keeps_auth: bool = False
 ) -> Route:
-    """`keeps_auth`: the new cluster gets other users than the file's, and `plan` knows them. Raises Problem."""
+    """Choose the route for a backup or a db file. Raises Problem.
+
+    `keeps_auth`: the new cluster gets other users than the file's, and `plan` knows them.
+    """
     is_small, db = os.path.getsize(path) < _RESTORE_FACTOR * TIMING.small_data_mib * 2**20, None
     if not is_small and not is_serving:  # reading it may ask for a password
         with suppress(OpsError), open_view(path) as view:  # the verification of the file names the fault

@@ -41,16 +41,22 @@ class Successor:
     endpoints: tuple[str, ...]
     """Those of the cluster file, with the new addresses of members that have moved."""
     responds: bool = True
+    """False if no server responds, and only a record on this machine shows the rebuild."""
 
 
 def find_successor(session: ClusterSession, *, uses_ssh: bool, may_prompt: bool) -> Successor | None:
-    """None while an operation of this machine is unfinished, which records its result itself. Raises Problem."""
+    """Return the cluster that has replaced the known one, or the known one at new addresses. Raises Problem.
+
+    None if there is neither, and while an operation of this machine is unfinished, which records its result itself.
+    """
     if unfinished(state_dir(os.environ, "repairs"), session.connection.title):
         return None
     return _Search(session, uses_ssh, may_prompt).run()
 
 
 class _Search:
+    """One search. The *known* cluster is the one that this machine has recorded."""
+
     def __init__(self, session: ClusterSession, uses_ssh: bool, may_prompt: bool) -> None:
         assert session.connection.cluster is not None
         self._session, self._uses_ssh, self._may_prompt = session, uses_ssh, may_prompt
@@ -79,13 +85,16 @@ class _Search:
         urls = [url for server in servers for url in server.endpoints if is_host_specific(url)]
         urls += [url for record in records for member in record.members for url in self._likely_urls(member)]
         nearby = self._ask(urls)
-        if successor := self._proven(nearby, local) or (None if own else self._moved(nearby)):
+        if successor := self._proven(nearby, local):
+            return successor
+        if not own and (successor := self._moved(nearby)):
             return successor
         if len(own) <= 1 and (successor := self._proven(self._ask(self._urls_in_target()), local)):
             return successor  # a member that was switched off during the rebuild still has the old ID
         return None if self._reports else self._stopped(local)
 
     def _ask(self, urls: Iterable[str]) -> list[ServerReport]:
+        """Ask the servers at the URLs that were not asked yet, and return the reports of those that respond."""
         session, new = self._session, [url for url in urls if url not in self._asked]
         if not new:
             return []
@@ -100,10 +109,14 @@ class _Search:
         return reports
 
     def _is_heir(self, record: RebuildRecord) -> bool:
+        """Whether the rebuild in this record has made a cluster that replaces the known one."""
         return self._known_id != record.cluster_id and self._known_id in (record.replaced_id, *record.predecessor_ids)
 
     def _proven(self, reports: Sequence[ServerReport], local: Sequence[HostRecords]) -> Successor | None:
-        """Of several successors, the one with a leader wins, and then the latest: each begins at a higher revision."""
+        """Return a responding cluster whose rebuild record names the known one as a predecessor.
+
+        Of several, the one with a leader wins, and then the latest: each begins at a higher revision.
+        """
         others = [report for report in reports if _id_of(report) != self._known_id]
         others.sort(key=lambda report: (bool(report.leader_id), report.revision), reverse=True)
         for cluster_id in dict.fromkeys(map(_id_of, others)):
@@ -122,7 +135,10 @@ class _Search:
             return on_all(members, lambda member: read_server(self._session, member).records)
 
     def _moved(self, reports: Sequence[ServerReport]) -> Successor | None:
-        """`member move` keeps all IDs. A copy that was started with --force-new-cluster has lost members."""
+        """Return the known cluster if it responds at other addresses with the same members.
+
+        `member move` keeps all IDs. A copy that was started with --force-new-cluster has lost members.
+        """
         member_ids = {member.id for member in self._members}
         for report in reports:
             listed = _members_of(report)
@@ -131,6 +147,7 @@ class _Search:
         return None
 
     def _stopped(self, local: Sequence[HostRecords]) -> Successor | None:
+        """Return a silent successor, if a member on this machine has the record of its finished rebuild."""
         for host in local:
             record = host.rebuild
             if host.settled is not None and record is not None and self._is_heir(record) and not record.waiting:
@@ -141,6 +158,7 @@ class _Search:
     def _successor(
         self, cluster_id: str, listed: Sequence[KnownMember], planned: Sequence[KnownMember] = ()
     ) -> Successor:
+        """Describe a responding cluster. `listed` is its member list, and `planned` are the members of its rebuild."""
         serving = [report.endpoint for report in self._reports if _id_of(report) == cluster_id]
         started = [member for member in listed if member.client_urls]
         names = {member.name for member in started}
@@ -152,7 +170,7 @@ class _Search:
         return Successor(cluster_id=cluster_id, endpoints=endpoints)
 
     def _new_endpoints(self, members: Sequence[KnownMember], serving: Sequence[str] = ()) -> tuple[str, ...]:
-        """An endpoint that was never a member's, such as a load balancer, stays."""
+        """Move the cluster file's endpoints to the members' new addresses. Others, such as a load balancer, stay."""
         endpoints = []
         for url in self._endpoints:
             old = next((member for member in reversed(self._former) if url in member.client_urls), None)
@@ -168,6 +186,7 @@ class _Search:
         return tuple(dict.fromkeys(endpoints))
 
     def _likely_urls(self, member: KnownMember) -> list[str]:
+        """Guess a member's client URLs: the hosts of its peer URLs, with the scheme and port of the first endpoint."""
         models = [url for url in self._endpoints if url.startswith("http")][:1]
         return [with_host(model, host_of(url)) for model in models for url in member.peer_urls if is_host_specific(url)]
 

@@ -76,6 +76,7 @@ class ReplaceMember(Operation[MemberPlan]):
     PLAN = MemberPlan
     GOAL = MemberGoal
     _is_just_started = False
+    """Whether this run has started the member, and has not yet waited for it."""
 
     @property
     def _host(self) -> HostWork:

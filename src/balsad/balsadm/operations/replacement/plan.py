@@ -71,10 +71,12 @@ class MemberPlan:
 
     @property
     def is_promoted(self) -> bool:
+        """Whether the operation promotes it from a learner to a voter."""
         return (self.is_awaited or not self.was_listed) and not self.script_dir
 
     @property
     def keeps_data(self) -> bool:
+        """Whether it is a learner that already has or receives the data, and only needs its promotion."""
         return self.was_listed and self.new_id == self.old_id
 
     @property

@@ -57,18 +57,10 @@ def plan_restart(
 
     `next_version` receives a member and its version, and returns the version to expect after the restart.
     """
-    for name, value in settings.items():
-        if value is not None and name not in FLAGS:
-            raise Problem("setting-unknown", code=USAGE, name=name)
-        if name in _IDENTITY and (name, value) != ("force-new-cluster", None):
-            raise Problem("setting-unsafe", code=REFUSED, name=name)
+    _require_changeable(settings)
     members = cluster.probe_if_up()
     inspected = {member.name: member for member in inspect_members(session, cluster)}
-    for name in names:
-        if name not in inspected:
-            raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(sorted(inspected)))
-    leaders = [member.name for member in members if member.role == "leader"]
-    selected = [inspected[name] for name in sorted(set(names) or inspected, key=lambda name: (name in leaders, name))]
+    selected = _select(inspected, members, names)
     may_be_full = not members or cluster_health(members).has_alarm("NOSPACE")  # an alarm outlasts a stop
     cures = "NOSPACE" if _QUOTA in settings and may_be_full else ""
     down = [member.name for member in selected if _is_revived(member, members, settings, is_named=bool(names))]
@@ -103,8 +95,28 @@ def plan_restart(
     )
 
 
+def _require_changeable(settings: Changes) -> None:
+    """Refuse to set an unknown setting, and to change one in _IDENTITY. force-new-cluster may be removed."""
+    for name, value in settings.items():
+        if value is not None and name not in FLAGS:
+            raise Problem("setting-unknown", code=USAGE, name=name)
+        if name in _IDENTITY and (name, value) != ("force-new-cluster", None):
+            raise Problem("setting-unsafe", code=REFUSED, name=name)
+
+
+def _select(
+    inspected: Mapping[str, Installation], members: Sequence[MemberStatus], names: Sequence[str]
+) -> list[Installation]:
+    """Return the named members, or all, with the leader last."""
+    for name in names:
+        if name not in inspected:
+            raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(sorted(inspected)))
+    leaders = [member.name for member in members if member.role == "leader"]
+    return [inspected[name] for name in sorted(set(names) or inspected, key=lambda name: (name in leaders, name))]
+
+
 def _require_quota_fits(member: Installation, members: Sequence[MemberStatus], settings: Changes) -> None:
-    """One member above its quota raises an alarm for the whole cluster, which undoing the change would not clear."""
+    """Refuse a quota below the member's db size. It would raise an alarm that undoing the change does not clear."""
     values = {**(member.next_start.flags if member.next_start else {}), **settings}
     value = values.get(_QUOTA) or "0"
     if _QUOTA not in values or not value.isdecimal():

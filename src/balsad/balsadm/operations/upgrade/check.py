@@ -70,12 +70,14 @@ class UpgradeCheck:
             found += self._destination(member)
             if (settings := member.effective_settings) is not None:
                 found += self._settings(member, settings, will_translate)
-            if member.status is not None and () < series_of(member.version) < self.target.series:
+            gets_newer_series = () < series_of(member.version) < self.target.series  # (): the version is unknown
+            if member.status is not None and gets_newer_series:
                 found += self._stored_members(member)
                 found += self._v2_content(member)
         return list({(finding.key, str(finding.facts)): finding for finding in found}.values())
 
     def _readiness(self) -> Iterator[Finding]:
+        """Report what keeps a roll from starting: removed members that are still listed, or an unhealthy cluster."""
         statuses = self.cluster.probe()
         zombies = find_zombies(statuses, self.session.recorded)
         for zombie in zombies:
@@ -89,9 +91,12 @@ class UpgradeCheck:
                 yield Finding(id=problem.id, severity="error", remedy=balsadm("doctor"), facts=problem.facts)
 
     def _version_path(self) -> Iterator[Finding]:
+        """Report an unsupported or skipped series, a patch release that must come first, and a pending downgrade."""
         wanted, lowest = self.target.series, lowest_series(self.members)
         highest = max(series_of(member.version) for member in self.members)
-        if not _OLDEST <= wanted <= _NEWEST or lowest < _OLDEST or wanted < min(highest, OLDEST_DOWNGRADE):
+        is_supported = _OLDEST <= wanted <= _NEWEST and lowest >= _OLDEST
+        is_impossible_downgrade = wanted < min(highest, OLDEST_DOWNGRADE)
+        if not is_supported or is_impossible_downgrade:
             yield _error("upgrade-unsupported", "", "", found=series_name(highest), wanted=series_name(wanted))
         elif between := intermediate_series(lowest, highest, wanted):
             start, following = lowest if between < wanted else highest, series_name(between)
@@ -108,7 +113,7 @@ class UpgradeCheck:
             yield _error("upgrade-downgrading", "", remedy, version=series_name(pending))
 
     def _mixed_cluster(self, selected: Sequence[SurveyedMember]) -> Iterator[Finding]:
-        """Old patch releases of etcd apply requests that balsad refuses, so the two must not run side by side."""
+        """Report old patch releases of etcd that would run beside balsad. They apply requests that balsad refuses."""
         if len(self.members) < 2:
             return
         target = self.target
@@ -132,6 +137,7 @@ class UpgradeCheck:
                 )
 
     def _installation(self, member: SurveyedMember) -> Iterator[Finding]:
+        """Report a member whose installer upgrades it, whose settings are unknown, or whose program was replaced."""
         installer, installed = member.inspected.installer, member.installed
         if installer.owns_files:
             remedy = own_command(installer, Task.UPGRADE)
@@ -165,6 +171,7 @@ class UpgradeCheck:
             yield _error("upgrade-image-missing", member.name, remedy, image=image, host=host.place)
 
     def _settings(self, member: SurveyedMember, settings: MemberSettings, will_translate: bool) -> Iterator[Finding]:
+        """Report the settings that the target does not accept, and those that the series after it will drop."""
         is_yaml = bool(settings.config_path)
         unsupported = find_obstacles(settings.values, member.release, self.target)
         for setting in unsupported:
@@ -183,6 +190,7 @@ class UpgradeCheck:
     def _setting_finding(
         self, member: SurveyedMember, settings: MemberSettings, setting: Unsupported, unsupported: list[Unsupported]
     ) -> Finding:
+        """Describe one unsupported setting as its files spell it, with the restart that replaces it."""
         if settings.config_path:
             state, spelled = "yaml", f"{setting.name} ({settings.config_path})"
         elif setting.name in settings.flags:
@@ -204,6 +212,7 @@ class UpgradeCheck:
         return _error("upgrade-setting-removed", member.name, remedy, **facts, replacement=dict(setting.replacement))
 
     def _stored_members(self, member: SurveyedMember) -> Iterator[Finding]:
+        """Report where the db's member list differs from the cluster's. For 3.5, report authentication instead."""
         assert member.status is not None
         try:
             stored = read_stored_state(self.cluster, member.status, self.scratch)
@@ -231,6 +240,10 @@ class UpgradeCheck:
             yield _error("upgrade-member-list", member.name, replace_data, members=names)
 
     def _v2_content(self, member: SurveyedMember) -> Iterator[Finding]:
+        """Report v2 data that 3.6 refuses, and v2 log entries on which an early release of 3.7 panics.
+
+        The remedy forces a Raft snapshot with snapshot-count=1, and then restores that setting.
+        """
         drops_v2 = series_of(member.version) < (3, 6) <= self.target.series
         is_early = not self.target.balsad and (3, 7, 0) <= numbers(self.target.version) < numbers(_READS_OLD_LOG)
         if not drops_v2 and not is_early:
@@ -269,7 +282,7 @@ class UpgradeCheck:
             yield _error("upgrade-v2-content", member.name, remedy, **facts)
 
     def _v2_deletion(self, paths: Sequence[str]) -> str:
-        """With curl, because etcdctl has no v2 commands from 3.6 on."""
+        """The command that deletes these v2 paths. It uses curl, because etcdctl has no v2 commands from 3.6 on."""
         connection, endpoint = self.session.connection, self.cluster.leader().endpoint.rstrip("/")
         if "://" not in endpoint:
             endpoint = f"{'https' if connection.cacert or connection.cert else 'http'}://{endpoint}"

@@ -60,7 +60,10 @@ class UpgradeGoal(Goal[UpgradePlan]):
             raise _other_release(behind[0], str(plan.release if plan else self.release))
 
     def _require_rolled_back(self, members: Sequence[SurveyedMember]) -> None:
-        """A member that was upgraded manually, or added after the upgrade, still has the new release."""
+        """Require the previous release on each switched member, and no member that has gained the newer series.
+
+        One that was upgraded manually, or added after the upgrade, would still have it.
+        """
         assert self.release is not None
         oldest = min((release.series for release in self.previous.values()), default=self.release.series)
         for member in members:
@@ -72,7 +75,7 @@ class UpgradeGoal(Goal[UpgradePlan]):
 
 
 def _runs(member: SurveyedMember, release: Release) -> bool:
-    """Its process counts, and its files too: they may have been replaced since it started."""
+    """Whether the member runs this release. For balsad, both its process and its files count: they may differ."""
     found = member.release
     if not release.balsad:
         return not found.balsad and found.version == release.version

@@ -22,7 +22,7 @@ def check_next_start(output: Reporter, changes: Changes, member: Installation, r
 
 
 def require_supported(member: str, changes: Changes, release: Release) -> None:
-    """As a variable or in YAML, a setting of another release would be ignored, and the restart would succeed."""
+    """Refuse settings that the release lacks. As a variable or in YAML, they would be silently ignored."""
     values = {name: value for name, value in changes.items() if value is not None}
     if names := [setting.name for setting in find_unsupported(values, release)]:
         raise Problem(

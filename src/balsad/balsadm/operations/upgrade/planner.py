@@ -33,7 +33,7 @@ def select(members: Sequence[SurveyedMember], names: Sequence[str]) -> list[Surv
 
 
 def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], timeout_s: float) -> UpgradePlan | None:
-    """None if the selected members already run the release."""
+    """Plan the switch of the selected members, with one held back; None if they already run the release."""
     target, members = check.target, check.members
     selected = [member for member in select(members, names) if member.release != target]
     _require_passed(check, selected)
@@ -43,6 +43,7 @@ def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], ti
     for member in selected:
         path = "" if target.image else program.installed_path(member.inspected.host, journal.stamp)
         switches.append(_switch(check, member, path, timeout_s))
+    # If no member of an older series would remain, the last one waits for --finalize.
     older = [member.name for member in members if series_of(member.version) < target.series]
     held = None
     if older and set(older) <= {switch.name for switch in switches}:
@@ -69,7 +70,7 @@ def plan_finalize(
     journal: Journal,
     timeout_s: float,
 ) -> UpgradePlan | None:
-    """None if all members run the same series and none is held back."""
+    """Plan the switch of the member that is held back; None if all run the same series and none is."""
     pending = pending_switch(session, members)
     if pending is None:
         if len({series_of(member.version) for member in members}) > 1:

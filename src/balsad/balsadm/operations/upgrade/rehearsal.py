@@ -39,6 +39,7 @@ _OF_HOST: Final = re.compile(
     r"|.*cert-allowed-.*|auth-token|log-outputs?|.*log-rotation.*|audit-log-.*|.*tracing.*|.*memory-mlock"
     r"|discovery(?!-fallback).*"
 )
+"""The names of the settings that depend on the member's host."""
 _CLIENT_SOCKET: Final = "client:1"
 """Older releases accept only socket names of the form HOST:PORT, in the working directory."""
 _OWN_SETTINGS: Final = {

@@ -13,6 +13,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import is_reversible
+from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
@@ -100,6 +101,7 @@ def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record,
 
 
 def _reverse(output: Reporter, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
+    """Plan the switch back: to the kept files if they were not edited since, and otherwise by new edits."""
     settings, host, old = member.require_settings(), member.inspected.host, switch.old
     if old.program and not old.is_installed_on(host):
         facts = {"member": member.name, "path": old.program, "release": str(old.release)}
@@ -111,12 +113,12 @@ def _reverse(output: Reporter, member: SurveyedMember, record: Record, switch: S
     if lost := [setting.name for setting in unsupported if setting.loses_function]:
         output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
     is_unedited = not unsupported and all(values.get(name) == value for name, value in old.settings.items())
-    if is_unedited and all(
-        is_reversible(
-            machine_of(host), file, supervisor_of(host).kept_path(file.path, record.journal.stamp), settings.files
-        )
-        for file in switch.change.files
-    ):
+
+    def can_restore(file: FileChange) -> bool:
+        kept_path = supervisor_of(host).kept_path(file.path, record.journal.stamp)
+        return is_reversible(machine_of(host), file, kept_path, settings.files)
+
+    if is_unedited and all(map(can_restore, switch.change.files)):
         change = replace(switch.change, host=host, version=old.release.version, timeout_s=timeout_s)
         return Switch(change=replace(change, reverses=record.journal.stamp), old=switch.new, new=old)
     setup = Setup(release=old.release, program=old.program, settings={**changes, **changes_for(unsupported)})
@@ -128,12 +130,14 @@ def _is_down(member: SurveyedMember, members: Sequence[SurveyedMember]) -> bool:
 
 
 def _downgrade_for(switches: Sequence[Switch], members: Sequence[SurveyedMember]) -> str:
+    """The series to which the cluster version must be lowered first; empty if none. Refuses if that is impossible."""
     lowered = [
         switch.new.release.series for switch in switches if switch.new.release.series < switch.old.release.series
     ]
     if not lowered:
         return ""
     series = min(lowered)
+    # A member that still runs the old series has kept the cluster version from rising.
     is_held = any(member.is_running and () < member.release.series <= series for member in members)
     if series < OLDEST_DOWNGRADE and not is_held:
         raise Problem("upgrade-irreversible", code=REFUSED, version=series_name(series))

@@ -83,9 +83,9 @@ class Rollout(RollingOperation[UpgradePlan]):
 
     def can_undo(self, change: MemberChange) -> bool:
         old = next(switch.old.release for switch in self.plan.switches if switch.name == change.host.name)
-        return self.plan.action != Action.FINALIZE or not cluster_version.has_risen_above(
-            self.cluster.probe(), old.series
-        )
+        if self.plan.action != Action.FINALIZE:
+            return True
+        return not cluster_version.has_risen_above(self.cluster.probe(), old.series)
 
     def outcome(self) -> Outcome:
         plan = self.plan
@@ -114,10 +114,11 @@ class Rollout(RollingOperation[UpgradePlan]):
         return Outcome(result=result, sentences=tuple(sentences))
 
     def _has_switched(self) -> bool:
+        """Whether a member may have the new release: one has got it, or the roll was interrupted."""
         return END not in self.journal.done or any(step.startswith("roll-change") for step in self.journal.done)
 
     def _rehearse(self) -> None:
-        """Once for each distinct set of settings."""
+        """Run the new program on a copy of the backup, once for each distinct set of settings."""
         plan, log = self.plan, self.journal.path(_REHEARSAL_LOG)
         rehearsed: list[PortableSettings] = []
         with self._closing_on_failure(), unpacked_program(self.journal) as path:

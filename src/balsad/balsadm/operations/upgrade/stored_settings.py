@@ -39,6 +39,7 @@ from balsad.server.config.log_settings import check_log_settings
 from balsad.server.config.server_config import ConfigError, FileValueError, ServerConfig
 
 _UNRESOLVED: Final = re.compile(r"[%$]")
+"""Marks a specifier or a variable, whose value is known only at the start."""
 _PREPARES_START: Final = re.compile(
     r"(?m)^\s*((ExecStartPre|Bind\w*Paths|Root(Directory|Image)|UnsetEnvironment|LoadCredential\w*)\s*=|initContainers:)"
 )
@@ -87,14 +88,18 @@ class _StartCheck:
             raise self._invalid(error, path)
 
     def check_config_keys(self, changes: Changes) -> None:
-        """Some keys are newer than their flags. etcd's program file contains a Go struct tag for each key it reads."""
+        """Refuse a change whose YAML key the member's program does not read: some keys are newer than their flags.
+
+        etcd's program file contains a Go struct tag for each key that it reads.
+        """
         path, names = self.settings.config_path, [name for name, value in changes.items() if value is not None]
         if not path or not names or self.release.balsad:
             return
         program = f"/proc/{self.running.pid}/exe" if supervisor_of(self.host).runs_image else self.settings.program
         keys = config_keys(machine_of(self.host), program)
+        are_keys_known = "data-dir" in keys  # every release reads this one
         for name in names:
-            if "data-dir" in keys and key_of(name)[1] not in keys:
+            if are_keys_known and key_of(name)[1] not in keys:
                 raise Problem("setting-without-key", code=REFUSED, member=self.host.name, name=name, path=path)
 
     def run(self) -> None:
@@ -113,9 +118,12 @@ class _StartCheck:
         self._check_paths(values)
 
     def _config_error(self) -> str:
+        """Return why the release would reject the YAML file; empty if it would not."""
         text = self.settings.files.get(self.settings.config_path, "")
         # Unlike PyYAML, etcd accepts tabs in JSON and within a line.
-        if text.lstrip().startswith("{") or not re.search(r"(?m)^ *\t\s*?[^\s#]", text):
+        is_json = text.lstrip().startswith("{")
+        is_indented_with_tabs = re.search(r"(?m)^ *\t\s*?[^\s#]", text)
+        if is_json or not is_indented_with_tabs:
             text = text.replace("\t", " ")
         try:
             read_config(text.encode(errors="replace"))
@@ -127,15 +135,17 @@ class _StartCheck:
         return ""
 
     def _check_flags(self) -> None:
+        """Check the command line: with the member's own etcd program if that can be run, else by balsad's flags."""
         command = self._command
         known = []
-        for name, value, first, last in unit.flags(command):
+        for name, value, first, last in unit.flags(command):  # `first` and `last` are positions in `command`
             is_bool = name in FLAGS and FLAGS[name].kind.is_bool
             lacks_value = first == last and "=" not in command[first] and not is_bool
-            if is_bool and first != last and not _UNRESOLVED.search(value) and value:
+            is_literal = bool(value) and not _UNRESOLVED.search(value)
+            if is_bool and first != last and is_literal:
                 raise self._invalid(f"'{value}' is not a valid flag: write --{name}={value}")
             # The value may come from a variable that only systemd or kubelet knows.
-            if not _UNRESOLVED.search(value) and value and not (lacks_value and name in self.running.flags):
+            if is_literal and not (lacks_value and name in self.running.flags):
                 known.append((name, value, command[first : last + 1]))
         for word in unit.positional(command)[1:]:
             if word and not _UNRESOLVED.search(word):
@@ -170,6 +180,7 @@ class _StartCheck:
                 raise self._invalid(f'invalid value "{value}" for {spelled}: {error}') from error
 
     def _check_rules(self, values: Mapping[str, str]) -> None:
+        """Apply the server's own validation to the _VALIDATED settings."""
         fields: dict[str, Any] = {}
         for name in _VALIDATED:
             if name not in values or (name == "log-level" and self.release.series < (3, 5)):

@@ -153,7 +153,8 @@ def _added_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
     gates = _parse_gates(values.get(_GATES, ""))
     if new := [gate for gate in gates if gate in _GATES_NEW_IN_3_7]:
         rest = ",".join(f"{gate}={state}" for gate, state in gates.items() if gate not in new)
-        yield Unsupported(_GATES, {_GATES: rest} if rest else {}, any(_is_true(gates[gate]) for gate in new))
+        is_any_enabled = any(_is_true(gates[gate]) for gate in new)
+        yield Unsupported(_GATES, {_GATES: rest} if rest else {}, loses_function=is_any_enabled)
 
 
 def _of_balsad(values: Mapping[str, str]) -> Iterator[Unsupported]:

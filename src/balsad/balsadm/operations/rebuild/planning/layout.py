@@ -102,7 +102,10 @@ class LayoutPlanner:
         )
 
     def _old_ids(self, found: FoundMembers, hosts: Sequence[MemberHost]) -> set[str]:
-        """A source that was taken at other addresses may be that of a cluster which lives on."""
+        """Return the IDs of the clusters that are replaced.
+
+        The source's ID counts only if it was taken at these addresses. Otherwise, its cluster may live on.
+        """
         ids = {self.session.recorded_id, *(membership.cluster_id for membership in self.session.recorded)}
         ids.add(found.roster.membership.cluster_id)
         peer_urls = {url for host in hosts for url in host.peer_urls}

@@ -88,6 +88,11 @@ class SnapshotSource:
     """None if all keys with leases are restored."""
 
 
+def _lacks_v3_data(snapshot: SnapshotSource) -> bool:
+    """Whether it is a data dir whose db has neither members nor writes, as when only the v2 API was used."""
+    return bool(data_dir_of(snapshot.path)) and not snapshot.membership.members and revision_of(snapshot.path) == 1
+
+
 class CommandServices(Protocol):
     """The work that needs the command's flags or `doctor`, which this layer cannot import."""
 
@@ -263,7 +268,7 @@ class RebuildPlanner:
             self.output.add_cost(Note("rebuild.keeps-auth", {}))
         route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving, keeps_auth=auth is not None)
         self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
-        if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
+        if _lacks_v3_data(snapshot):
             self.output.find("v2-only", about=snapshot.name)
         file = SourceFile(snapshot.path, snapshot.name, leases=snapshot.leases, auth=auth, v2=snapshot.v2)
         plan = self._make_data(plan, file, route)
@@ -290,7 +295,7 @@ class RebuildPlanner:
             refuse_serving(self.session, self.cluster)
 
     def _refuse_expired_certificates(self, old_cluster: Membership) -> None:
-        """An expired certificate would explain the outage, and would also stop the new cluster."""
+        """Refuse if a certificate has expired: that would explain the outage, and stop the new cluster too."""
         present = [member for member in old_cluster.members if member.name not in self.request.action.gone]
         members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in present]
         self.services.refuse_expired_certificates([MemberStatus(member) for member in members])

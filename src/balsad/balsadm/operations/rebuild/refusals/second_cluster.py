@@ -74,7 +74,10 @@ def refuse_forgotten_members(
     The others do not respond, or they would have been found. They may still serve behind a firewall, or come back.
     """
     detected = session.connection.detected
-    if detected is None or len(detected.stored_members) > 1 or (detected.stored_revision or 0) >= revision:
+    if detected is None:
+        return
+    has_kept_data = len(detected.stored_members) > 1 or (detected.stored_revision or 0) >= revision
+    if has_kept_data:
         return
     if any(member.id for member in found.members) and len(found.members) > 1:  # a history lists them
         return
@@ -125,7 +128,7 @@ def _places_to_ask(
 
 
 def _client_urls(members: Iterable[KnownMember], hosts: Sequence[MemberHost]) -> list[str]:
-    """Settings have only peer URLs. Such a member is looked for at the client ports of the hosts."""
+    """List the members' client URLs. One that is known only from settings is tried at the hosts' client ports."""
     known_urls = [url for host in hosts for url in host.client_urls]
     urls: list[str] = []
     for member in members:
@@ -156,6 +159,9 @@ def _lists_any_host(report: ServerReport, hosts: Sequence[MemberHost]) -> bool:
 
 
 def _has_any_host(members: Sequence[KnownMember], hosts: Sequence[MemberHost]) -> bool:
-    """A sole member is related to no other. Unrelated ones often share http://localhost:2380, and so their ID."""
+    """Whether a list of several members includes one of the hosts.
+
+    A sole member is related to no other. Unrelated ones often share http://localhost:2380, and so their ID.
+    """
     urls = {url for host in hosts for url in host.peer_urls}
     return len(members) > 1 and any(urls.intersection(member.peer_urls) for member in members)

@@ -59,7 +59,8 @@ def describe_outcome(source: RebuildSource[Any], journal: Journal, cluster: Clus
 
 
 def serving_alone(name: str, member: str) -> Note:
-    return Note("rebuild.serves-alone", {"name": name, "member": member, "time": format_local_time(time.time())[-8:]})
+    time_of_day = format_local_time(time.time())[-len("HH:MM:SS") :]
+    return Note("rebuild.serves-alone", {"name": name, "member": member, "time": time_of_day})
 
 
 def steps_to_add(plan: ClusterPlan) -> list[NextStep]:

@@ -114,7 +114,8 @@ def make_from_file(plan: ClusterPlan, source: SourceFile, directory: str) -> Clu
     v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
     if source.leases is not None:
         v2 = source.leases.apply_v2(v2)
-    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=plan.applied_log[1], added=added)
+    _, source_index = plan.applied_log
+    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=source_index, added=added)
 
 
 def _with_users(state: StateMark, view: View) -> StateMark:

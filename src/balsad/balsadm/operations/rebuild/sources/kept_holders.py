@@ -93,7 +93,7 @@ class KeptHolders:
             return None
 
     def compare(self, cluster: ClusterClient, new_cluster_id: str = "") -> HolderChanges | None:
-        """None if the old cluster cannot be read."""
+        """Find the keys that have changed hands since the plan; None if the old cluster cannot be read."""
         keys = [key for key in self.keys if may_be_lock(key.key)]
         names = [*(key.key for key in keys), *self.unchanged]
 
@@ -111,6 +111,7 @@ class KeptHolders:
         return ask_cluster(cluster, read) if names else HolderChanges([], [])
 
     def _changes(self, keys: Sequence[KeptKey], present: Mapping[bytes, Holder], live: Set[int]) -> HolderChanges:
+        """Classify the changed keys by the table above. `present` are their holders now; `live` are existing leases."""
         changes, age_s = HolderChanges([], []), max(UNDATED_AGE_S, age_since(self.time_s))
         for key, holder, ttl_s, was_held in keys:
             if present.get(key) == holder or (key not in present and not was_held):
@@ -144,7 +145,7 @@ def require_kept_holders(
 
 
 def ask_cluster(cluster: ClusterClient, read: Callable[[Client], Coroutine[Any, Any, T]]) -> T | None:
-    """None if the cluster is down, or refuses this user."""
+    """Run `read` at one serving member; None if the cluster is down, or refuses this user."""
     if not (serving := cluster.serving(cluster.client.endpoints)):
         return None
     try:

@@ -20,7 +20,10 @@ from balsad.server.storage.bolt.tree import View
 
 @dataclass(slots=True)
 class LeasedRows:
+    """What a db file has of leases. A *row* is the bbolt key under which a key is stored: its revision."""
+
     ttls: dict[int, int]
+    """In seconds, by lease ID."""
     holders: dict[bytes, Holder] = field(default_factory=dict)
     patroni_values: dict[bytes, bytes] = field(default_factory=dict)
     """Of the keys that may be Patroni's."""

@@ -3,7 +3,7 @@ to the db file of a restored cluster.
 
 A key that is left out is removed from the file. So is its lease, with any other keys, if the key has another holder now
 or was the lease's last: the old holder then learns at its next renewal that it holds nothing. The keys of the present
-holders are added, with their leases. A rebuild from a survivor goes back to nothing, and does not use this.
+holders are added, with their leases. A rebuild from a survivor keeps the newest state, and does not use this.
 kept_holders.py checks that the verdicts are still true later.
 """
 
@@ -85,11 +85,7 @@ class OldLeases:
             read = ask_cluster(self._cluster, lambda client: self._read_cluster(client, old, old_scopes))
         verdicts, present = read or (self._judge(old, {}, set()), PresentKeys(scopes=old_scopes))
 
-        edits = _Edits()
-        for key, kv in present.held.items():
-            edits.granted[kv.lease] = present.ttls[kv.lease]
-            if verdicts.get(key) is not LeaseVerdict.SAME_HOLDER:
-                edits.added[key] = kv
+        edits = _add_present_holders(verdicts, present)
         held = [
             KeptKey(key, Holder(kv.lease, kv.create_revision), present.ttls[kv.lease], is_held=True)
             for key, kv in edits.added.items()
@@ -98,15 +94,7 @@ class OldLeases:
             self._restore_patroni(scope, old, present, edits)
 
         taken = _former_holders(old, verdicts, present) - edits.granted.keys()
-        left_out: dict[str, list[bytes]] = {reason: [] for reason in (*_REASONS.values(), _WITH_LEASE)}
-        kept = []
-        for key, holder in sorted(old.holders.items()):
-            if key in edits.added or key in edits.removed:
-                continue
-            if verdicts[key].is_left_out or holder.lease in taken:
-                left_out[_REASONS.get(verdicts[key], _WITH_LEASE)].append(key)
-            else:
-                kept.append(KeptKey(key, holder, old.ttls.get(holder.lease), not verdicts[key].is_returning))
+        kept, left_out = _divide_old_keys(old, verdicts, edits, taken)
         self.kept = KeptHolders(self._time_s, [*kept, *held], _deciding_revisions(present) if read else {})
 
         removed = {*edits.removed, *edits.added, *(key for keys in left_out.values() for key in keys)}
@@ -160,6 +148,7 @@ class OldLeases:
     async def _read_cluster(
         self, client: Client, old: LeasedRows, old_scopes: set[bytes]
     ) -> tuple[_Verdicts, PresentKeys]:
+        """Judge the source's keys against the running cluster, and read the keys of their present holders."""
         holders, live = await read_holders(client, old.holders)
         verdicts = self._judge(old, holders, live)
         doubtful = {
@@ -174,6 +163,7 @@ class OldLeases:
         return verdicts, await read_present_keys(client, new_holders, old_scopes)
 
     def _restore_patroni(self, scope: bytes, old: LeasedRows, present: PresentKeys, edits: _Edits) -> None:
+        """Add the edits for one Patroni cluster, including the barrier key that delays its election."""
         values = {key: kv.value for key, kv in present.patroni_keys.items() if kv.value}
         changes = patroni.restore_scope(scope, old.patroni_values, values)
         for key in changes.left_out:
@@ -207,7 +197,37 @@ class OldLeases:
             self._output.add_cost(Note(text_id, {"count": len(locks), "keys": name_keys(locks)}))
 
 
+def _add_present_holders(verdicts: _Verdicts, present: PresentKeys) -> _Edits:
+    """The edits that add the present holders' leases, and their keys unless the source has the same holder."""
+    edits = _Edits()
+    for key, kv in present.held.items():
+        edits.granted[kv.lease] = present.ttls[kv.lease]
+        if verdicts.get(key) is not LeaseVerdict.SAME_HOLDER:
+            edits.added[key] = kv
+    return edits
+
+
+def _divide_old_keys(
+    old: LeasedRows, verdicts: _Verdicts, edits: _Edits, taken: Set[int]
+) -> tuple[list[KeptKey], dict[str, list[bytes]]]:
+    """Return the source's keys that are kept, and those that are left out, by the text ID of the reason.
+
+    `taken` are the leases that end, with all of their keys. Keys that `edits` already covers are in neither group.
+    """
+    left_out: dict[str, list[bytes]] = {reason: [] for reason in (*_REASONS.values(), _WITH_LEASE)}
+    kept = []
+    for key, holder in sorted(old.holders.items()):
+        if key in edits.added or key in edits.removed:
+            continue
+        if verdicts[key].is_left_out or holder.lease in taken:
+            left_out[_REASONS.get(verdicts[key], _WITH_LEASE)].append(key)
+        else:
+            kept.append(KeptKey(key, holder, old.ttls.get(holder.lease), is_held=not verdicts[key].is_returning))
+    return kept, left_out
+
+
 def _moved(verdicts: _Verdicts) -> list[bytes]:
+    """The possible locks that have another holder now."""
     return [key for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER and may_be_lock(key)]
 
 

@@ -84,7 +84,7 @@ class StoredAuth:
 def auth_to_keep(
     source_db: str, cluster: ClusterClient | None, hosts: Sequence[MemberHost], backups: BackupSettings
 ) -> StoredAuth | None:
-    """None if the source has authentication enabled, or the cluster has not."""
+    """Return the users that replace the source's; None if it has authentication enabled, or the cluster has not."""
     source = _read_file(source_db)
     if source.is_enabled:
         return None
@@ -117,6 +117,7 @@ def _read_file(db: str) -> StoredAuth:
 
 
 def _of_serving(cluster: ClusterClient, hosts: Sequence[MemberHost]) -> StoredAuth:
+    """Read the users of a serving cluster from a snapshot, or else from its members' files."""
     with suppress(Problem, RequestError), scratch_dir(os.environ, "restores") as scratch:
         path = os.path.join(scratch, "present.db")
         with os_errors_as("system", path=path):
@@ -129,7 +130,7 @@ def _of_serving(cluster: ClusterClient, hosts: Sequence[MemberHost]) -> StoredAu
 
 
 def _of_hosts(hosts: Sequence[MemberHost]) -> StoredAuth | None:
-    """None if no member has a readable db file. A member that was emptied does not outvote one with users."""
+    """Read the users in the most advanced db file; None if none is readable. One with users beats an emptied one."""
 
     def read(host: MemberHost) -> StoredAuth | None:
         with suppress(Problem):  # the data gate says which files are unreadable
@@ -141,6 +142,7 @@ def _of_hosts(hosts: Sequence[MemberHost]) -> StoredAuth | None:
 
 
 def _of_backups(settings: BackupSettings, source_revision: int) -> StoredAuth | None:
+    """Read the newest backup that has had users; None unless it enables authentication and is as new as the source."""
     try:
         targets = load_targets(settings, patient=False).readable
     except Problem:

@@ -37,7 +37,10 @@ class PresentKeys:
 
 
 async def read_present_keys(client: Client, new_holders: Set[int], old_scopes: Set[bytes]) -> PresentKeys:
-    """`new_holders` are the leases of the keys that have changed hands since the source."""
+    """Read the leases that the restored cluster keeps, with their keys, and the state of Patroni.
+
+    `new_holders` are the leases of the keys that have changed hands since the source.
+    """
     present = PresentKeys()
     with suppress(PermissionDeniedError):  # a user who may not list leases may still ask for each
         await _read_leases(client, present, [lease.ID for lease in (await client.lease.list(timeout=CALL_S)).leases])

@@ -69,11 +69,15 @@ from balsad.server.storage.datadir import DataDir
 
 _DB_STATE: Final = "db-state.json"
 _NOSPACE: Final = 1
+"""The number of that alarm in a db file."""
 _QUOTA_SHARE_MAX: Final = 0.98
 
 
 class _OwnDb(NamedTuple):
+    """What the survivor's db file showed when it was read."""
+
     head: bytes
+    """Its two meta pages, of which every commit changes one."""
     size_bytes: int
     state: DbState
     series: str | None
@@ -84,14 +88,14 @@ class QuickRebuildSource(SurvivorSource):
     compare_text_id = "step.count-all"
 
     def prepare(self, found: DataPosition) -> bool:
-        """Making the patch verifies the member's data."""
+        """Make the patch, which also verifies the member's data. Returns False if its files do not allow one."""
         with refusing():
             patched = _try_patch(replace(self.plan, stages_first=True), self._journal.directory)
         self.plan = patched or self.plan
         return patched is not None
 
     def make_data(self) -> ClusterPlan:
-        """`prepare` and `fetch` have made it."""
+        """Return the plan unchanged: `prepare` and `fetch` have already made the new data."""
         return self.plan
 
     def fetch(self) -> ClusterPlan | None:
@@ -102,7 +106,7 @@ class QuickRebuildSource(SurvivorSource):
         self._stage_patch(self.plan)  # if the survivor's db has changed, FETCH makes another patch
 
     def ensure_staged(self, hosts: Sequence[MemberHost]) -> None:
-        """FETCH has staged the patch, which only the survivor's host gets."""
+        """Do nothing: FETCH has staged the patch, which only the survivor's host gets."""
 
     def _stage_patch(self, plan: ClusterPlan) -> bool:
         """Have the survivor's host make the new db. Returns False if its own db has changed since it was read."""
@@ -113,7 +117,7 @@ class QuickRebuildSource(SurvivorSource):
         return bool(work.staged_patch)
 
     def is_current(self) -> bool:
-        """Only the host can tell whether the patch still fits, so this also stages it."""
+        """Whether the patch still fits the member's db. Only the host can tell, so this also stages it."""
         return super().is_current() and self._stage_patch(self.plan)
 
     def is_outdated_by_interruption(self, with_old_data: Sequence[MemberHost]) -> bool:
@@ -124,12 +128,12 @@ class QuickRebuildSource(SurvivorSource):
         return read_patched_source(self.plan.survivor, self._journal.path(COPY))
 
     def _look_up(self, sample: Sample) -> Sampled:
-        """The local copy has no db file. The survivor's own is read instead, also after it was moved aside."""
+        """Look the writes up in the survivor's own db file, also after it was moved aside: COPY has none."""
         is_aside = supervisor_of(self.host).is_moved_aside(self.plan.stamp)
         return look_up_on_host(sample, self.host, f"{self.remaining_copy}/snap/db" if is_aside else "")
 
     def read_keys(self) -> KeySet:
-        """The survivor's data is replaced last, after that of all members that are compared with it."""
+        """Read the survivor's host. Its data is replaced last, after that of all members that are compared with it."""
         return read_source_keys(self._work.cluster, self.host)
 
     @classmethod
@@ -173,7 +177,8 @@ def _make_patch(
     with readable_db(host, scratch) as db, applied_log(db, DataDir(copy).wal, scratch, logged.result) as applied:
         plan = with_source_described(plan, applied.disk.path, applied.disk)
         patched = PatchedDb(applied.disk, found.head)
-        plan = write_new_data(plan, applied.disk.path, directory, *v2.result(), position.index, patched)
+        v2_keys, drops_v2_keys = v2.result()
+        plan = write_new_data(plan, applied.disk.path, directory, v2_keys, drops_v2_keys, position.index, patched)
         # After two commits of a running member, the pages that were read may mix two states.
         if read_db(host, _read_head) != found.head or applied.last_index != position.index:
             raise NotIntactError("the files have changed")
@@ -205,6 +210,7 @@ def _read_head(view: View) -> bytes:
 
 
 def _fetch_log(host: MemberHost, state: DbState, copy: str) -> DataPosition:
+    """Copy the end of the log, or else all of it, and store the db's state beside it. Raises NotIntactError."""
     wal_dir = DataDir(copy).wal
     recent = fetch_recent_log(host, state, wal_dir)
     if recent is None:
@@ -227,7 +233,10 @@ def read_patched_source(name: str, copy: str) -> DataPosition:
 
 @lru_cache(maxsize=1)
 def _read_source(name: str, copy: str, content: bytes) -> DataPosition:
-    """The steps ask for it several times while the cluster is down. Each copy has another `content`."""
+    """Read the copied log once for each `content` of _DB_STATE, which a random ID makes unique to its copy.
+
+    The steps ask for it several times while the cluster is down.
+    """
     stored = json.loads(content)
     state, wal_dir = of_plain(DbState, stored["db"]), DataDir(copy).wal
     if stored["is_recent"]:

@@ -68,8 +68,13 @@ class LaterMembers:
         self._cluster = rebuild.cluster
 
     def join_all(self, require_voters: Callable[[], None]) -> None:
-        """The first member must serve, and `cluster` must point at it. `require_voters` raises if one is lost."""
-        rebuild, runtime, failed, lost = self._rebuild, self._rebuild.runtime, [], []
+        """Add each later member, and raise at the end if one has failed.
+
+        The first member must serve, and `cluster` must point at it. `require_voters` raises if a voter is lost.
+        """
+        rebuild, runtime = self._rebuild, self._rebuild.runtime
+        failed: list[str] = []
+        lost: list[HostUnreachable] = []
         # A learner that an interrupted run has left comes first: no other can be added beside it.
         for host in sorted(rebuild.plan.later_hosts, key=lambda host: self._find(host) is None):
             runtime.refuse_overtaken()
@@ -150,7 +155,7 @@ class LaterMembers:
                 self._retire_own_learner(host)
 
     def _remove_learner(self, host: MemberHost) -> bool:
-        """Returns False if its promotion has succeeded after all."""
+        """Remove the host's learner if it is listed. Returns False if its promotion has succeeded after all."""
         listed = self._find(host)
         if listed is not None and listed.isLearner:
             remove_member(self._rebuild, listed.ID)
@@ -160,6 +165,7 @@ class LaterMembers:
         self._rebuild.journal.write(RebuildStep.JOIN, StepState.BEGUN, **facts_of(plan))
 
     def _find(self, host: MemberHost) -> Member | None:
+        """Return the host's entry in the member list. The result is wrapped, because `until` retries on None."""
         return self._cluster.until("members", lambda: [find_at(self._cluster, host.peer_urls)])[0]
 
 
@@ -190,7 +196,10 @@ class _StartWatch:
             self._require_open_port()
 
     def _require_open_port(self) -> None:
-        """A member opens its peer port before it reads any data. A slow start gets two more attempts."""
+        """Require that the first member can connect to this one, which opens its peer port before it reads any data.
+
+        A slow start gets two more attempts. A failure counts only if the first member's host reaches its own port.
+        """
         host, first = self._host, self._first
         for _ in range(3):
             if any(map(machine_of(first).can_connect, host.peer_urls)):
@@ -220,6 +229,8 @@ def require_voters_present(hosts: Sequence[MemberHost]) -> None:
 
 
 class VoterWatch:
+    """Ends a wait once a voter of the new cluster has lost its host or its data, or stays stopped."""
+
     def __init__(self, rebuild: Operation[ClusterPlan]) -> None:
         self._rebuild = rebuild
         self._stopped_at: dict[str, float] = {}

@@ -39,6 +39,7 @@ from balsad.balsadm.survey.member_files.data_position import DataPosition
 _NEWEST: Final = "newest_member"
 """The journal fact with the member that has acknowledged writes after the source was copied."""
 _FROM_STOP: Final = (RebuildStep.MAKE, RebuildStep.APPLY, RebuildStep.FETCH, RebuildStep.STOP)
+"""The steps that are repeated to stop the members and make the new data again."""
 
 
 def steps_to_repeat(operation: Operation[ClusterPlan], source: RebuildSource[Any]) -> Sequence[RebuildStep]:
