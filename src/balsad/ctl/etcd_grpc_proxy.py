@@ -27,6 +27,12 @@ if TYPE_CHECKING:
     from balsad.server.proxy.settings import Settings
     from balsad.server.transport.tls.server import ServerTls
 
+_DEFAULT_SEND_BYTES = 2 << 20
+_DEFAULT_RECEIVE_BYTES = 0x7FFFFFFF
+_DEFAULT_KEEPALIVE_INTERVAL_S = 7200.0
+_DEFAULT_KEEPALIVE_TIMEOUT_S = 20.0
+_UNLIMITED_STREAMS = 0xFFFFFFFF
+
 _log = get_logger("balsad.main")
 
 
@@ -127,18 +133,20 @@ def _settings(flags: FlagSet, console: Console) -> Settings:
         namespace=flags.text("namespace").encode("utf-8", "surrogateescape"),
         metrics_url=flags.text("metrics-addr"),
         # As in etcd's client, zero or less selects the default limit.
-        send_bytes_max=flags.number("max-send-bytes") if flags.number("max-send-bytes") > 0 else 2 << 20,
-        receive_bytes_max=flags.number("max-recv-bytes") if flags.number("max-recv-bytes") > 0 else 0x7FFFFFFF,
+        send_bytes_max=flags.number("max-send-bytes") if flags.number("max-send-bytes") > 0 else _DEFAULT_SEND_BYTES,
+        receive_bytes_max=flags.number("max-recv-bytes")
+        if flags.number("max-recv-bytes") > 0
+        else _DEFAULT_RECEIVE_BYTES,
         keepalive_min_time_s=flags.seconds("grpc-keepalive-min-time"),
-        keepalive_interval_s=flags.seconds("grpc-keepalive-interval") or 7200.0,
-        keepalive_timeout_s=flags.seconds("grpc-keepalive-timeout") or 20.0,
+        keepalive_interval_s=flags.seconds("grpc-keepalive-interval") or _DEFAULT_KEEPALIVE_INTERVAL_S,
+        keepalive_timeout_s=flags.seconds("grpc-keepalive-timeout") or _DEFAULT_KEEPALIVE_TIMEOUT_S,
         tls=tls,
         client_tls=client_tls,
         scrape_tls=scrape_tls,
         proxy_tls=_own_client_tls(tls, flags.on("auto-tls")),
-        streams_max=flags.number("max-concurrent-streams") or 0xFFFFFFFF,
+        streams_max=flags.number("max-concurrent-streams") or _UNLIMITED_STREAMS,
         member_keepalive_time_s=flags.seconds("dial-keepalive-time"),
-        member_keepalive_timeout_s=flags.seconds("dial-keepalive-timeout") or 20.0,
+        member_keepalive_timeout_s=flags.seconds("dial-keepalive-timeout") or _DEFAULT_KEEPALIVE_TIMEOUT_S,
         pings_idle_members=flags.on("permit-without-stream"),
         sync_interval_s=flags.seconds("endpoints-auto-sync-interval"),
         enable_pprof=flags.on("enable-pprof"),

@@ -63,7 +63,8 @@ def unquote(text: str) -> str:
             raise ValueError("invalid syntax")
         number = int(digits, base)
         if kind in ("u", "U"):
-            if number > 0x10FFFF or 0xD800 <= number <= 0xDFFF:
+            is_surrogate = 0xD800 <= number <= 0xDFFF
+            if number > 0x10FFFF or is_surrogate:
                 raise ValueError("invalid syntax")
             out += chr(number).encode()
         elif number > 255:

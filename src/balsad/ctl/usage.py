@@ -99,10 +99,10 @@ def cobra_usage(command: Command, console: Console, is_error: bool) -> None:
     """Help in cobra's default layout; it goes to standard error after an error."""
     out = [*([command.long.strip(), ""] if command.extra and command.long else []), "Usage:"]
     available = [below for below in command.sorted_commands if below.is_available or below.name == "help"]
-    groups = any(below.is_available for below in command.commands)
+    has_subcommands = any(below.is_available for below in command.commands)
     if command.run:
         out.append(f"  {command.use_line}")
-    if groups:
+    if has_subcommands:
         out += [f"  {command.path} [command]", "", "Available Commands:"]
         padding = max([11, *(len(below.name) for below in command.commands)])
         out += [f"  {below.name:<{padding}} {below.short}" for below in available]
@@ -112,7 +112,7 @@ def cobra_usage(command: Command, console: Console, is_error: bool) -> None:
     inherited = command.inherited_flags
     if inherited.flags:
         out += ["", "Global Flags:", *cobra_flags(_listed(inherited))]
-    if groups:
+    if has_subcommands:
         out += ["", f'Use "{command.path} [command] --help" for more information about a command.']
     extra = [] if is_error else _extra_commands(command)
     if extra:

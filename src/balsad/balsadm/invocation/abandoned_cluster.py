@@ -30,7 +30,7 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     own_url, *others = connection.endpoints
     known = [*detected.initial_endpoints, *_on_other_hosts(others, own_url)]
     own, reports, _ = _ask(connection, detected, console, known)
-    if not reports:
+    if not reports:  # No known address has led to another member, so try the hosts that connect to the peer port.
         is_one_of_several = bool(detected.load_balancer)  # a control plane behind a shared endpoint
         callers = find_callers(
             detected.peer_urls,
@@ -48,9 +48,9 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     # A rebuild and the search for second clusters ask at these, whichever cluster is selected.
     listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
     found = _on_other_hosts([*(report.endpoint for report in reports), *listed], own_url)
-    leads = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in others)
+    to_ask = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in others)
     load_balancer = "" if reports else detected.load_balancer
-    connection = replace(connection, detected=replace(detected, initial_endpoints=leads, load_balancer=load_balancer))
+    connection = replace(connection, detected=replace(detected, initial_endpoints=to_ask, load_balancer=load_balancer))
     if not any(_prevails(report, own, detected) for report in reports):
         return connection
     # The first member of a cluster gets the same IDs when it starts empty, so the order of the endpoints must decide.

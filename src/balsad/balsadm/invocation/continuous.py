@@ -83,6 +83,10 @@ class ContinuousBackup:
             supervising.join(_LAST_RECORD_S)
 
     def _archive(self, *, retries_all: bool) -> Archiver | None:
+        """Run one archiver after another, each with the current settings, until stopped. Returns the last one.
+
+        Without `retries_all`, invalid settings at the first start are raised. Every other failure is retried.
+        """
         reported, archiver = "", None
         while not self._stop.is_set():
             self._reconfigure.clear()

@@ -94,7 +94,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         own += loopback_endpoints(first.server)
     initial = list(_initial_endpoints(first))
     stored = _stored_members(first.server)
-    peers = [url for member in stored for url in member.client_urls[:1]]
+    peers = _first_client_urls(stored)
     has_data = _has_data(first.server, stored)
     if not first.is_running or (stored and not has_data):  # it may run on a list with which it can never join
         peers = peers or initial
@@ -102,13 +102,8 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     is_rebuilding = records.retirement is not None or bool(records.rebuild and records.rebuild.waiting)
     if is_rebuilding and records.rebuild is not None and len(stored) != 1:  # its settings may name only itself
         others = [member for member in records.rebuild.members if member.name != first.server.name]
-        peers += [url for member in others for url in member.client_urls[:1]]
-    # Another member's loopback address is not valid here, unless all members share this machine.
-    is_one_machine = all(is_loopback(hostname_of(url)) for url in first.server.peer_urls)
-    peers = [url for url in peers if first.is_configured and (is_one_machine or not is_loopback(hostname_of(url)))]
-    if isolated:  # its own entry in the list is among them
-        peers = [url for url in peers if not is_loopback(hostname_of(url))]
-    endpoints = tuple(dict.fromkeys([*own, *peers]))
+        peers += _first_client_urls(others)
+    endpoints = tuple(dict.fromkeys([*own, *_usable_from_here(peers, first, has_isolated=bool(isolated))]))
     detected = Detected(
         member=first.server.name,
         source=first.source,
@@ -122,12 +117,36 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
-    # Behind address translation, a peer URL does not show that its member is here.
+    connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=_local_members(members, stored))
+    return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+
+
+def _first_client_urls(members: Sequence[KnownMember]) -> list[str]:
+    return [url for member in members for url in member.client_urls[:1]]
+
+
+def _usable_from_here(peers: list[str], local: InstalledMember, *, has_isolated: bool) -> list[str]:
+    """Select the peers' client URLs that this machine can use; none if the local member's settings name no URL.
+
+    Another member's loopback address is valid only if all members share this machine and none is an isolated container.
+    """
+    is_one_machine = all(is_loopback(hostname_of(url)) for url in local.server.peer_urls)
+    if not local.is_configured:
+        return []
+    if is_one_machine and not has_isolated:
+        return peers
+    return [url for url in peers if not is_loopback(hostname_of(url))]
+
+
+def _local_members(members: Sequence[InstalledMember], stored: Sequence[KnownMember]) -> dict[str, str]:
+    """The members on this machine, by name, each with the empty ssh destination.
+
+    Behind address translation, a peer URL does not show that its member is here.
+    """
     here = {member.server.name: "" for member in members if member.is_running}
     if all(is_loopback(hostname_of(url)) for member in stored for url in member.peer_urls):
         here |= {member.name: "" for member in stored}  # a loopback address is the host on which it was read
-    connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=here)
-    return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+    return here
 
 
 def _has_data(server: EtcdServer, stored: Sequence[KnownMember]) -> bool:

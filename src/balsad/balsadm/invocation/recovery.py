@@ -124,7 +124,7 @@ class Recovery:
 
     @remembering_keys()
     def run(self) -> None:
-        """Sets the exit code. Raises Problem."""
+        """Survey and repair until no repair applies, or the operator must act. Sets the exit code. Raises Problem."""
         self.output.result["steps"] = self.steps
         report, situation = self._settled()
         self._check_answers(report)
@@ -143,12 +143,7 @@ class Recovery:
                     report, situation = self._settled()
                     continue
             if action is None or action in self.attempted:
-                situation = after_failed_start(situation, has_quorum=report.facts.has_quorum)
-                self.dialog.hand_over(report, situation, has_failed=action is not None)
-                # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
-                is_found = report.members or report.facts.refused_access
-                is_refusal = action is None and is_found and situation.id not in _LOST_WRITES
-                self.output.code = REFUSED if is_refusal else FAILED
+                self._hand_over(report, situation, has_failed=action is not None)
                 return
             self.attempted.add(action)
             self._act(report, situation, action)
@@ -159,6 +154,19 @@ class Recovery:
             if action in self.attempted:
                 self._forget_answers(situation)
             report, situation = self._settled()
+        self._conclude(report, situation)
+
+    def _hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
+        """Leave the situation to the operator, and set the exit code. `has_failed`: its action was already tried."""
+        situation = after_failed_start(situation, has_quorum=report.facts.has_quorum)
+        self.dialog.hand_over(report, situation, has_failed=has_failed)
+        # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
+        is_found = report.members or report.facts.refused_access
+        is_refusal = not has_failed and is_found and situation.id not in _LOST_WRITES
+        self.output.code = REFUSED if is_refusal else FAILED
+
+    def _conclude(self, report: Examination, situation: Situation) -> None:
+        """Report the final state. Raises Problem if the operator has named a source that no repair has used."""
         self.output.result["situation"] = situation.id.value
         if situation.id is SituationId.HEALTHY and self.session.connection.statefulset is None:
             urls = [url for member in report.facts.members for url in member.client_urls]

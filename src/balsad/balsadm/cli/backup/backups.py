@@ -306,20 +306,7 @@ def list_all(context: Context) -> None:
     now = datetime.now(UTC)
     if own is not None:
         revision = revision_after_listing(context.session, own, revision, now.timestamp())
-    listed = [
-        (history, stored, backup)
-        for history in clusters
-        for stored in history.timelines[::-1]
-        for backup in stored.backups
-    ]
-    context.output.result["backups"] = [{**_facts(backup), "timeline": stored.label} for _, stored, backup in listed]
-    context.output.result["target"] = archive.target.url
-    columns = ["backup", "age", "size", "revision", "keys", "proof", "encrypted", "timeline", "cluster"]
-    columns = columns if len(clusters) > 1 else columns[:-1]
-    rows = [
-        (*_row(context, backup, now), stored.label, history.name)[: len(columns)] for history, stored, backup in listed
-    ]
-    context.output.table(columns, rows, header=True)
+    listed = _print_backups(context, archive, clusters, now)
     snapshots = list_snapshots(archive.target, archive.items)
     if not listed and not snapshots:
         context.output.say("backup.none", url=archive.target.url, command=context.output.advice(balsadm("backup run")))
@@ -344,7 +331,28 @@ def list_all(context: Context) -> None:
     if (second := context.backups.for_copy()) is not None:
         command = balsadm("backup list", "--target", second.text("target"))
         context.output.say("backup.list-copy", command=context.output.advice(command))
-    _check_age(context, own.backups if own else [backup for _, _, backup in listed], snapshots, now)
+    _check_age(context, own.backups if own else listed, snapshots, now)
+
+
+def _print_backups(
+    context: Context, archive: Archive, clusters: Sequence[ClusterHistory], now: datetime
+) -> list[Backup]:
+    """Print the table of the clusters' backups, and return them. The cluster is named only if there are several."""
+    listed = [
+        (history, stored, backup)
+        for history in clusters
+        for stored in history.timelines[::-1]
+        for backup in stored.backups
+    ]
+    context.output.result["backups"] = [{**_facts(backup), "timeline": stored.label} for _, stored, backup in listed]
+    context.output.result["target"] = archive.target.url
+    columns = ["backup", "age", "size", "revision", "keys", "proof", "encrypted", "timeline", "cluster"]
+    columns = columns if len(clusters) > 1 else columns[:-1]
+    rows = [
+        (*_row(context, backup, now), stored.label, history.name)[: len(columns)] for history, stored, backup in listed
+    ]
+    context.output.table(columns, rows, header=True)
+    return [backup for _, _, backup in listed]
 
 
 def _as_warning(finding: Finding) -> Finding:

@@ -260,22 +260,9 @@ def _plan(
         )
     if secrets := [change.path for change in draft.secrets if change.is_needed]:
         yield text("protect.step-secrets", paths=", ".join(dict.fromkeys(secrets)))
-    old, new = (cluster_file.without_secrets(known.settings) if known else {} for known in (earlier, cluster))
-    if draft.key is not None:  # The key of a dry run is not the one that will be created.
-        for settings in (old, new):
-            settings.get("backup", {}).pop("recipients", None)
-    if earlier is None and not context.output.is_verbose and context.output.format != "json":
-        new.pop("id", None)
-    if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
-        step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
-        yield "\n  ".join([step, *changes])
+    yield from _cluster_file_step(context, earlier, cluster, creates_key=draft.key is not None)
     if draft.key is None:
-        for publication in publications:
-            before = ", ".join((publication.earlier or {}).get("recipients") or ())
-            after = ", ".join(publication.generation.settings.get("recipients") or ())
-            if before and after != before:
-                url = redact(publication.target.url)
-                yield text("protect.step-other-key", url=url, before=before, after=after or "-")
+        yield from _key_change_steps(context, publications)
     outdated = {guard.host for own in publications for guard in own.outdated} - {socket.gethostname()}
     if outdated:
         yield text("protect.step-outdate", hosts=", ".join(sorted(outdated)))
@@ -284,6 +271,32 @@ def _plan(
     yield text("protect.step-observe", unit=installation.unit)
     if sheet.is_needed:
         yield text("protect.step-sheet", path=sheet.path)
+
+
+def _cluster_file_step(
+    context: Context, earlier: KnownCluster | None, cluster: KnownCluster, *, creates_key: bool
+) -> Iterator[str]:
+    """The step that saves the settings, with each change on a line; none if nothing changes."""
+    text = context.text
+    old, new = (cluster_file.without_secrets(known.settings) if known else {} for known in (earlier, cluster))
+    if creates_key:  # The key of a dry run is not the one that will be created.
+        for settings in (old, new):
+            settings.get("backup", {}).pop("recipients", None)
+    if earlier is None and not context.output.is_verbose and context.output.format != "json":
+        new.pop("id", None)
+    if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
+        step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
+        yield "\n  ".join([step, *changes])
+
+
+def _key_change_steps(context: Context, publications: Sequence[Publication]) -> Iterator[str]:
+    """One step for each target whose backups were encrypted for other recipients until now."""
+    for publication in publications:
+        before = ", ".join((publication.earlier or {}).get("recipients") or ())
+        after = ", ".join(publication.generation.settings.get("recipients") or ())
+        if before and after != before:
+            url = redact(publication.target.url)
+            yield context.text("protect.step-other-key", url=url, before=before, after=after or "-")
 
 
 def _lines(changes: Mapping[str, Any], removed: str, prefix: str = "") -> Iterator[str]:

@@ -91,6 +91,7 @@ def set_up(context: Context, job: Job) -> None:
 
 
 def _install(context: Context, given: Job) -> None:
+    """Install and start the job, and say what it has saved, what it replaces, and what remains unprotected."""
     from balsad.balsadm.invocation.installation import Installation
 
     output, job = context.output, _with_saved_flags(given, saves_every=bool(context.given("every", "follow")))

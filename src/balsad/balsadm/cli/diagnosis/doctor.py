@@ -52,9 +52,23 @@ def run(context: Context) -> None:
     if not ids:
         output.result["situation"] = situation.id.value
         report = replace(report, findings=with_way_out_first(report.findings, situation))
-    unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
-    not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
+    not_checked = _unchecked(ids or list(CHECKS), report, inspects_hosts=inspects_hosts)
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
+    _show_examination(context, report, situation)
+    _conclude(context, report, not_checked)
+
+
+def _unchecked(ids: Sequence[str], report: Examination, *, inspects_hosts: bool) -> list[str]:
+    """The checks whose facts could not be read; all of them if no member was found."""
+    unread = {source.source for source in report.facts.unread}
+    if not inspects_hosts:
+        unread.add(HOSTS)
+    return [id for id in ids if not report.members or unread.intersection(CHECKS[id].needs)]
+
+
+def _show_examination(context: Context, report: Examination, situation: Situation) -> None:
+    """Print the findings, what could not be read and possible losses, and add them to the JSON result."""
+    ids, output, connection = context.args, context.output, context.session.connection
     output.result["members"] = names = [member.name for member in report.facts.members]
     if names and connection.detected is not None:
         output.say_detail("doctor.members", members=", ".join(names))
@@ -72,6 +86,11 @@ def run(context: Context) -> None:
 
         note_possible_losses(output, report.facts.copies)
         note_replaced_data(output, report.facts)
+
+
+def _conclude(context: Context, report: Examination, not_checked: Sequence[str]) -> None:
+    """Set the exit code, and print the closing line unless a warning or an error was found."""
+    ids, output, connection = context.args, context.output, context.session.connection
     if report.failure is not None:
         report_failure(output, report, report.findings)
     elif any(own.severity != "info" for finding in report.findings for own in (finding, *finding.symptoms)):
@@ -85,7 +104,7 @@ def run(context: Context) -> None:
 
 
 def _examine_twice(context: Context, *, inspects_hosts: bool) -> Examination:
-    """A member that dies during the checks makes one time out. A second survey then finds out why."""
+    """Run the checks, and again if one times out: a member has then died, and the second survey finds out why."""
     run_checks = partial(
         examine, context, context.args, inspects_hosts=inspects_hosts, root=context.flag("root") or "/"
     )
@@ -95,7 +114,12 @@ def _examine_twice(context: Context, *, inspects_hosts: bool) -> Examination:
 
 
 def needs_repair(findings: Sequence[Finding]) -> bool:
-    return any(finding.severity == "error" and "situation" in finding.facts and finding.remedy for finding in findings)
+    return any(finding.severity == "error" and _names_repair(finding) for finding in findings)
+
+
+def _names_repair(finding: Finding) -> bool:
+    """Whether the finding describes a situation of the survey, and has the command that repairs it."""
+    return "situation" in finding.facts and bool(finding.remedy)
 
 
 def doctor_report(
@@ -120,7 +144,7 @@ def doctor_report(
 
         lines += describe_copies(facts.copies, situation.copies)
     objects = situation.objects.next_steps(situation.members[0]) if situation.objects else ()
-    has_way_out = any("situation" in finding.facts and finding.remedy for finding in findings)
+    has_way_out = any(map(_names_repair, findings))
     if facts.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
         lines.insert(0, fault_headline(texts, state, situation.id))
     diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
@@ -130,6 +154,7 @@ def doctor_report(
             steps.append(item.item)
         elif item not in lines:
             lines.append(item)
+
     later = found.later_steps
     if only_repair and (warnings := [step for step in later if isinstance(step, Finding)]):
         parts = [part for warning in warnings for part in (warning, *warning.symptoms)]

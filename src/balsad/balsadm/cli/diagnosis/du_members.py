@@ -53,7 +53,7 @@ def report_sizes(context: Context, members: Sequence[MemberStatus]) -> None:
 
 
 def report_hosts(context: Context, members: Sequence[MemberStatus]) -> None:
-    """The volumes, and the keys of the v2 API."""
+    """Print the members' volumes and the keys of the v2 API, and name the hosts that could not be read."""
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.performance.host_probe import probe_of
     from balsad.balsadm.performance.sampler import reachable_members

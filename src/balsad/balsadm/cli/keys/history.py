@@ -39,23 +39,23 @@ def history(context: Context) -> None:
             suggest_prefix(context, state, key)
             raise Problem("no-history", code=FAILED, key=shown(key), quoted=quote(key), revision=state.revision)
     versions = found[:limit]
-    context.output.result["versions"] = [_version_facts(one) for one in versions]
-    rows: list[tuple[str, ...]] = [
-        (str(one.revision), "-", context.text("past.deleted"))
-        if one.kv is None
-        else (str(one.revision), str(one.kv.version), _preview(one.kv.value))
-        for one in versions
-    ]
-    if any(one.time_ms for one in versions):
-        rows = [(time_text(one.time_ms), *row) for one, row in zip(versions, rows, strict=True)]
+    context.output.result["versions"] = [_version_facts(version) for version in versions]
+    rows: list[tuple[str, ...]] = []
+    for version in versions:
+        if version.kv is None:
+            rows.append((str(version.revision), "-", context.text("past.deleted")))
+        else:
+            rows.append((str(version.revision), str(version.kv.version), _preview(version.kv.value)))
+    if any(version.time_ms for version in versions):
+        rows = [(time_text(version.time_ms), *row) for version, row in zip(versions, rows, strict=True)]
         context.output.table(("time", "revision", "version", "value"), rows, header=True)
     else:
         context.output.table(("revision", "version", "value"), rows, header=True)
     if len(found) > limit:
         context.output.say("past.more-versions", limit=limit)
-    alive = next((one.revision for one in versions if one.kv is not None), 0)
-    if alive:
-        context.output.say("past.history-next", key=quote(key), revision=alive)
+    last_put = next((version.revision for version in versions if version.kv is not None), 0)
+    if last_put:
+        context.output.say("past.history-next", key=quote(key), revision=last_put)
 
 
 def _versions(context: Context, state: State, key: bytes, limit: int) -> list[Version]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -32,7 +33,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.launcher import refuse_for_pods
 from balsad.balsadm.invocation.repairs.rebuild import members_of_source, old_leases, origin_of, rebuild_cluster
-from balsad.balsadm.operations.member_data.archives import write_archives
+from balsad.balsadm.operations.member_data.archives import NewData, write_archives
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning.request import parse_members, wanted_members
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
@@ -185,6 +186,13 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     context.output.result.update(
         path=directory, revision=restored.revision, members=[member.name for member in members]
     )
+    _report_scripts(context, directory, hosts, restored, has_v2_keys=bool(v2.saved))
+
+
+def _report_scripts(
+    context: Context, directory: str, hosts: Sequence[MemberHost], restored: NewData, *, has_v2_keys: bool
+) -> None:
+    """List each host's files, and advise the new cluster ID if the cluster file has one."""
     unknown_dir = context.text("restore.data-there")
     files = [
         (
@@ -195,7 +203,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
         )
         for host in hosts
     ]
-    context.output.show(written_scripts(directory, files, restored.revision, has_v2_keys=bool(v2.saved)))
+    context.output.show(written_scripts(directory, files, restored.revision, has_v2_keys=has_v2_keys))
     config = context.session.connection.cluster
     if config is not None and config.text("id"):
         setting = f'id = "{restored.cluster_id:x}"'

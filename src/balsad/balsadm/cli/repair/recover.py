@@ -87,17 +87,7 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
     age = context.flags.text("older-than")
     keep = timedelta(seconds=0 if age == "0s" else parse_duration(age))
     owner = Owner.unique() if interrupted is None else Owner.of(interrupted)
-    hosts = locked_hosts(interrupted) if interrupted else []
-    members: Sequence[KnownMember | MemberHost] = hosts or list_members(
-        context.session, connect(context.session, may_be_down=True)
-    )
-    settings_of = context.session.connection.host_settings
-    file_access(context).open_confirmed(
-        [configured_host(old.name, old.peer_urls, settings_of(old.name)) for old in members]
-    )
-    leftovers = of_journals(repairs, context.session.connection.title)
-    for found in on_all(members, lambda member: _leftovers(context, member, owner)):
-        leftovers += [leftover for leftover in found if leftover.stamp != owner.stamp]
+    leftovers = _find_all_leftovers(context, repairs, owner, locked_hosts(interrupted) if interrupted else [])
     old = [leftover for leftover in leftovers if now - leftover.at >= keep]
     context.output.result["leftovers"] = [
         {"host": leftover.place, "path": leftover.path, "bytes": leftover.size, "is_old": leftover in old}
@@ -130,6 +120,21 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
     on_all(action.hosts, lambda host: HostLock(host, owner).refuse_marked())
     run_action(context.session, action, interrupted)
     context.output.say("clean.done", size=total)
+
+
+def _find_all_leftovers(context: Context, repairs: str, owner: Owner, hosts: Sequence[MemberHost]) -> list[Leftover]:
+    """List the leftovers here and on `hosts`, or else on all members' hosts. Those of `owner` are still needed."""
+    members: Sequence[KnownMember | MemberHost] = hosts or list_members(
+        context.session, connect(context.session, may_be_down=True)
+    )
+    settings_of = context.session.connection.host_settings
+    file_access(context).open_confirmed(
+        [configured_host(member.name, member.peer_urls, settings_of(member.name)) for member in members]
+    )
+    leftovers = of_journals(repairs, context.session.connection.title)
+    for found in on_all(members, lambda member: _leftovers(context, member, owner)):
+        leftovers += [leftover for leftover in found if leftover.stamp != owner.stamp]
+    return leftovers
 
 
 def _serves_its_data(context: Context) -> bool:

@@ -64,49 +64,66 @@ def run(context: Context) -> None:
 
 
 def _restore(context: Context) -> None:
-    # `chosen` has the flag that names the destination. Without one, the whole cluster is restored.
+    destination = _read_destination(context)
+    _check_flags(context, destination)
+    if destination is None:
+        start(context)
+    source, when = _read_source(context)
+    ignore_backup_flags(context, source, uses_target=destination in (None, "print", "to-file"))
+    if destination is None:
+        origin = restore_cluster(launcher(context), action_of_flags(context, RestoreCopy, source), when)
+        advise_protection(context, origin)
+        return
+    if destination == "merge":
+        with opened_copy(context.sources, source, when, needs_users=False, needs_log=False) as opened:
+            _report_v2_keys(context, opened)
+            merge_copy(context, opened)
+        return
+    if destination == "to-file":
+        _new_file(context)  # before a long download
+    with opened_copy(context.sources, source, when, needs_users=destination != "prefix") as opened:
+        if destination == "to-file":
+            _report_v2_keys(context, opened)
+        writers = {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}
+        writers[destination](context, opened)
+
+
+def _read_destination(context: Context) -> str | None:
+    """The name of the flag that says where the data goes; None if the whole cluster is restored."""
     chosen = [flag for flag in _DESTINATIONS if context.flags.flags[flag].changed]
     if context.flags.on("merge"):
         context.reject_flags("to-dir", "to-file", "print", "delete-new", "without-lease", because="--merge")
         refuse_empty(context, "prefix")
-        chosen = ["merge"]
+        return "merge"
     if len(chosen) > 1:
         raise Problem("restore-how", code=USAGE, backup=" ".join(context.args) or "latest")
+    return chosen[0] if chosen else None
+
+
+def _check_flags(context: Context, destination: str | None) -> None:
+    """Refuse empty values, and refuse or ignore the flags that do not apply to the destination."""
     refuse_empty(context, "at", "timeline", "to-dir", "to-file", "print", "only", "members")
     if context.args and context.args[0] in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
-    if chosen:
-        if chosen != ["prefix"] and context.flags.on("without-lease"):  # The keys would keep their leases.
-            context.reject_flags("without-lease", because=f"--{chosen[0]}")
-        context.ignore_flags(*_IGNORED_FLAGS[chosen[0]], because=f"--{chosen[0]}")
+    if destination is not None:
+        if destination != "prefix" and context.flags.on("without-lease"):  # The keys would keep their leases.
+            context.reject_flags("without-lease", because=f"--{destination}")
+        context.ignore_flags(*_IGNORED_FLAGS[destination], because=f"--{destination}")
     else:
         for flag, required in _REQUIRED_FLAGS.items():
             if context.flags.flags[flag].changed:
                 raise Problem("flag-requires", code=USAGE, flag=flag, required=required)
-        start(context)
+
+
+def _read_source(context: Context) -> tuple[str, str]:
+    """The name of the copy to restore, and the value of --at; that is empty if it names the copy itself."""
     when = context.flags.text("at")
     if not context.args and not when and not context.flags.text("timeline"):
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")
     source = context.args[0] if context.args else "backup:latest"
     if not context.args and names_source(context.sources, when):
-        source, when = when, ""
-    ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"], ["to-file"]))
-    if not chosen:
-        origin = restore_cluster(launcher(context), action_of_flags(context, RestoreCopy, source), when)
-        advise_protection(context, origin)
-        return
-    if chosen == ["merge"]:
-        with opened_copy(context.sources, source, when, needs_users=False, needs_log=False) as opened:
-            _report_v2_keys(context, opened)
-            merge_copy(context, opened)
-        return
-    if chosen == ["to-file"]:
-        _new_file(context)  # before a long download
-    with opened_copy(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
-        if chosen == ["to-file"]:
-            _report_v2_keys(context, opened)
-        writers = {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}
-        writers[chosen[0]](context, opened)
+        return when, ""
+    return source, when
 
 
 def _report_v2_keys(context: Context, source: OpenedSource) -> None:
