@@ -194,7 +194,7 @@ def data_nearby(host: MemberHost) -> str:
 
 
 def nearby_data_dirs(host: MemberHost, *further: str) -> list[str]:
-    """List the directories with a WAL among `further`, those beside the member's own, and the packages' default."""
+    """List the directories with a WAL among `further`, those above and below the member's own, and /var/lib/etcd."""
     own = host.data_dir.rstrip("/")
     candidates = [*further, posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
     wal_dirs = [f"{directory}/member/wal" for directory in dict.fromkeys(candidates) if directory != own]
