@@ -74,6 +74,7 @@ class BlockingClient:
         seconds = TIMING.wait_s if seconds is None else seconds
         began, last_error, is_announced = self.loop.time(), "", False
         watched_at = began
+        pause_s = TIMING.poll_s / 8  # most waits are short
         while True:
             try:
                 result = check()
@@ -90,7 +91,8 @@ class BlockingClient:
             if self.loop.time() - watched_at >= TIMING.quiet_s:
                 self._watch()
                 watched_at = self.loop.time()
-            self.run(sleep(self.loop, TIMING.poll_s))
+            self.run(sleep(self.loop, pause_s))
+            pause_s = min(1.5 * pause_s, TIMING.poll_s)
 
     @contextmanager
     def watching(self, watch: Callable[[], None]) -> Iterator[None]:
