@@ -60,6 +60,10 @@ CHARTS: Final = (
 
 
 async def page(visit: Visit) -> Page:
+    """Render all charts for the period in the URL.
+
+    The last hour comes from this process's own samples. A day or a week needs the guard's samples (`visit.recorded`).
+    """
     texts, now = visit.texts, time.time()
     title = texts("ui.tab.charts")
     period, links = "hour", None
@@ -75,6 +79,7 @@ async def page(visit: Visit) -> Page:
         text = texts("ui.charts.soon", seconds=int(step_s)) if period == "hour" else texts("ui.charts.unrecorded")
         return titled(title, links, notice(text), refresh_s=int(step_s))
     if period == "hour":
+        # Until there is a whole hour of samples, the axis is shortened to fit them.
         length_s = min(length_s, max(PERIOD_MIN_S, *(now - ring[0].taken for ring in samples.values())))
         caption = texts("ui.charts.span", count=round(length_s / 60))
     else:
@@ -91,6 +96,7 @@ async def page(visit: Visit) -> Page:
 
 
 def _legend(texts: Texts, samples: Mapping[str, Sequence[Point]], stale_before: float) -> Markup:
+    """Render the members with their colors. One without a sample since `stale_before` gets the time of its last."""
     entries = []
     for number, (name, ring) in enumerate(samples.items()):
         label = name
@@ -103,6 +109,7 @@ def _legend(texts: Texts, samples: Mapping[str, Sequence[Point]], stale_before: 
 
 
 def _chart(texts: Texts, samples: Mapping[str, Sequence[Point]], axis: TimeAxis, chart: Chart, gap_s: float) -> Markup:
+    """Render one card: the current value (for a count, the total), a caption, and a line for each member."""
     runs = [_runs(ring, chart, axis, gap_s) for ring in samples.values()]
     points = [[point for run in member for point in run] for member in runs]
     peak = max((value for member in points for _, value in member), default=0.0)
@@ -175,6 +182,7 @@ def _drawing(runs: Sequence[Sequence[Sequence[Coordinate]]], label: str, axis: T
 
 
 def _line(run: Sequence[Coordinate], axis: TimeAxis, top: float, *, is_filled: bool) -> list[Markup]:
+    """Render a run as SVG. With `is_filled`, the area below the line is drawn too."""
     points = [(WIDTH * axis.position(taken), HEIGHT * (1 - value / top)) for taken, value in run]
     if len(points) == 1:  # A single point would be invisible.
         points.insert(0, (points[0][0] - 2, points[0][1]))

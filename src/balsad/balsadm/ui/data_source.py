@@ -50,6 +50,7 @@ class ClusterDataSource:
         self._past_states = PastStates(context, client)
         self._findings = BackgroundResult(self._run_checks, FINDINGS_REUSE_S)
         self._checked_cluster_state = ""
+        """The `cluster_state` for which `_findings` was created. Another one discards the cached findings."""
         self._backups = BackgroundResult(self._list_backups, BACKUPS_REUSE_S)
         self._requests_by_prefix: dict[bytes, BackgroundResult[SearchResult[WriteRequest]]] = {}
         """Only for the prefix that was viewed last."""
@@ -77,6 +78,7 @@ class ClusterDataSource:
         return results
 
     def _run_checks(self) -> CheckResults:
+        """Run the checks of `doctor`, and separate the root causes from their symptoms. Blocks."""
         checked_at = datetime.now(UTC)
         with closing(SilentContext(self._context)) as silent:
             report = examine(silent)
@@ -136,6 +138,7 @@ class ClusterDataSource:
     ) -> SearchResult[Version]:
         def search(sources: Sources) -> Sequence[Version]:
             versions = with_stored_versions(sources, key, found, revision, limit)
+            # Only a version from the backup has a time. The second search returns None if there are no stored changes.
             has_used_backup = any(version.time_ms for version in versions)
             if not has_used_backup and search_segments(sources, lambda _: True) is None:
                 sources.output.add_note("ui.key.backup-unavailable")

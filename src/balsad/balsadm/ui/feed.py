@@ -1,4 +1,8 @@
-"""Recent and live changes under a prefix: a watch that ends when no page displays it any longer."""
+"""Recent and live changes under a prefix: a watch that ends when no page displays it any longer.
+
+A feed runs two watches. The main one starts FIRST_REVISIONS in the past, and then follows the live changes. The
+*backfill* starts a moment later, and reads the older history, back to HISTORY_REVISIONS in the past.
+"""
 
 from __future__ import annotations
 
@@ -83,8 +87,11 @@ class Feed:
         """The number of requests since the feed was opened."""
         self._client = client
         self._opened_at = revision
+        """The cluster's revision when the feed was opened. Later requests are live, and get a time."""
         self._newer: deque[WriteRequest] = deque(maxlen=REQUESTS_MAX)
+        """The requests of the main watch, newest first."""
         self._older: deque[WriteRequest] = deque()
+        """The requests of the backfill, newest first."""
         self._has_events = asyncio.Event()
         self.task = asyncio.ensure_future(self._run())
 
@@ -133,6 +140,7 @@ class Feed:
                 watcher.cancel()
 
     def _add(self, requests: deque[WriteRequest], event: Event) -> None:
+        """Add an event to the request of its revision. The first event of a revision creates that request."""
         kv = event.kv
         if not requests or requests[0].revision != kv.mod_revision:
             is_live = kv.mod_revision > self._opened_at
@@ -156,7 +164,7 @@ class Feeds:
         if feed is None or feed.task.done():
             self._feeds.pop(prefix, None)
             if feed is not None and not feed.task.cancelled():
-                feed.task.result()
+                feed.task.result()  # raises the error of a watch that has failed
             while len(self._feeds) >= FEEDS_MAX:
                 self._end(min(self._feeds.values(), key=lambda feed: feed.used))
             feed = self._feeds[prefix] = Feed(self._client, prefix, revision)

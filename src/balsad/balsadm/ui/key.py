@@ -64,7 +64,10 @@ async def page(visit: Visit) -> Page:
 
 
 async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None, refused: str = "") -> Page:
-    """Read the key and its versions, and render the page. If `opened` is None, `refused` says why."""
+    """Read the key and its versions, and render the page. If `opened` is None, `refused` says why.
+
+    `opened` is the state that is shown: the present, or the one that `when` names.
+    """
     texts = visit.texts
     form = tag(
         "form",
@@ -77,6 +80,7 @@ async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None,
         return Page(plain(key), join(key_head(visit, key), form))
     kv = (await opened.state.load([key])).get(key)
     limit = min(VERSIONS_MAX, visit.query.number("versions") or VERSIONS)
+    # One more version than is shown gives the last row its difference, and reveals whether the list is cut.
     history = await _find_versions(visit, key, opened, kv, limit + 1)
     above_versions = join(form, await _stored_link(visit, opened), warnings(texts, history.notes))
     # Large values and many differences take a while: they must not block the event loop.
@@ -117,16 +121,21 @@ async def _stored_link(visit: Visit, opened: OpenedState) -> Child:
 
 
 def _same_page(visit: Visit, opened: OpenedState, **changed: int) -> str:
+    """Return the URL of this page for the same state, with the parameters in `changed` replaced."""
     return link("/key", **{**visit.query.parameters, "at": opened.when, **changed})
 
 
 async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, limit: int) -> Sequence[Version]:
-    """All versions up to the present; those of a deleted key are found from the revision at which it was there."""
+    """Return the key's versions, newest first. `kv` is the key in `state`.
+
+    For a state of the running cluster, the list begins at the present, so it also has the versions after that state.
+    """
     if not isinstance(state, LiveState):
         return await state.history(key, limit)
     versions = await (await LiveState.at(visit.client, key)).history(key, limit)
     if kv is None or any(version.revision == kv.mod_revision for version in versions) or len(versions) >= limit:
         return versions
+    # The search from the present has not reached `kv`, as for a key that was deleted since. Search from `state` too.
     later = [version for version in versions if version.revision > state.revision]
     return [*later, *await state.history(key, limit)][:limit]
 
@@ -162,6 +171,7 @@ def _audit_link(visit: Visit, key: bytes) -> Child:
 
 
 def _facts(visit: Visit, kv: KeyValue | None) -> Child:
+    """Render the size, revisions, version and lease of a key; nothing if it does not exist."""
     if kv is None:
         return None
     facts = [
@@ -177,6 +187,7 @@ def _facts(visit: Visit, kv: KeyValue | None) -> Child:
 
 
 def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
+    """Render the value in the requested or best format, below the choice of formats and the buttons."""
     texts = visit.texts
     possible = formats_of(kv.value)
     requested = visit.query.text("as")
@@ -215,6 +226,7 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
 def _versions(
     visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: OpenedState, kv: KeyValue | None
 ) -> Markup:
+    """Render the list of at most `limit` versions. The row of `kv`, the version that the page shows, is marked."""
     texts = visit.texts
     if not versions:
         return notice(texts("ui.key.no-versions"))
@@ -267,6 +279,7 @@ def _version(
     is_selected: bool,
     may_roll_back: bool,
 ) -> Markup:
+    """Render one row of the list. `older` is the version before it, and `at` names the state at its revision."""
     texts = visit.texts
     name = tag("span", texts("ui.revision", revision=grouped(version.revision)))
     when = day_and_time(datetime.fromtimestamp(version.time_ms / 1000, UTC)) if version.time_ms else None
@@ -288,6 +301,7 @@ def _version(
 
 
 def _changed(visit: Visit, kv: KeyValue, older: Version | None) -> Child:
+    """Render how a version differs from the one before it: added, unchanged, or the lines that differ."""
     texts = visit.texts
     if older is None or older.kv is None:
         return tag("span", texts("past.is-added"), class_="sub") if kv.version == 1 else None

@@ -52,6 +52,7 @@ async def page(visit: Visit) -> Page:
 
 
 async def _browse(visit: Visit, prefix: bytes, opened: OpenedState | None) -> Page:
+    """Render a level of the tree, or the results of a search. `opened` is None for the present."""
     state = opened.state if opened else None
     since = visit.query.number("since")
     wanted = visit.query.data("find")
@@ -102,6 +103,7 @@ async def _framed(
 
 
 async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: OpenedState | None) -> Markup:
+    """Render one page of the entries directly below a prefix. An entry with a `count` is a directory."""
     texts = visit.texts
     when = opened.when if opened else ""
     level = listing.level(prefix, visit.query.data("from"))
@@ -150,6 +152,7 @@ async def _sizes(listing: Listing, names: Sequence[bytes]) -> dict[bytes, int]:
 
 
 def _row(prefix: bytes, entry: Entry, when: str, sizes: dict[bytes, int]) -> list[Child]:
+    """Return the cells of a directory or key: name, number of keys below it, size, revision."""
     directory = prefix[: prefix.rfind(b"/") + 1]
     name = key_text(entry.name.removeprefix(directory) or entry.name)
     if entry.count:
@@ -182,6 +185,7 @@ def _progress(visit: Visit, listing: Listing, prefix: bytes) -> Child:
 
 
 def _pages(visit: Visit, prefix: bytes, when: str, before: bytes | None, after: bytes | None) -> Child:
+    """Render the links to the previous and next page of a level, which begin at the keys `before` and `after`."""
     if before is None and after is None:
         return None
     steps = [("ui.before", before, "prev"), ("ui.after", after, "next")]
@@ -212,6 +216,7 @@ def _search_link(visit: Visit, prefix: bytes, when: str) -> Child:
 
 
 async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: OpenedState | None) -> Markup:
+    """Render one page of the keys whose names contain `wanted`."""
     texts = visit.texts
     when = opened.when if opened else ""
     pager = Pager.of(visit)

@@ -75,6 +75,7 @@ def document(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str
 
 
 def titled(title: str, *body: Child, refresh_s: int = 0, status: int = 200, read_at: datetime | None = None) -> Page:
+    """Return a page whose body begins with its title as a heading."""
     return Page(title, join(tag("h1", title), *body), refresh_s=refresh_s, status=status, read_at=read_at)
 
 
@@ -137,6 +138,7 @@ def finding_items(texts: Texts, checked: CheckResults) -> list[Markup]:
 
 
 def _finding_item(texts: Texts, group: Sequence[Finding], text: str) -> Markup:
+    """Render findings with the same fault as one item: severity, `text`, remedies, an alternative and symptoms."""
     first = group[0]
     severity = first.severity if first.severity in ("error", "warning", "info") else "warning"
     remarks = [texts.otherwise(first.facts, f"`{first.otherwise}`")] if first.otherwise else []
@@ -153,6 +155,7 @@ def _finding_item(texts: Texts, group: Sequence[Finding], text: str) -> Markup:
 
 
 def card(title: str, value: Child, note: Child = None, *extra: Child) -> Markup:
+    """Render a box with a heading, a prominent value, `extra` elements such as a bar, and a note below them."""
     return tag(
         "section", tag("h2", title), tag("strong", value), *extra, tag("p", note) if note else None, class_="card"
     )
@@ -217,7 +220,10 @@ def past(visit: Visit, opened: OpenedState | None, path: str, **parameters: byte
 
 
 def findings(texts: Texts, checked: CheckResults, shown: int | None = None) -> Child:
-    """The findings, worst first, and the sources that could not be read."""
+    """The findings, worst first, and the sources that could not be read.
+
+    With `shown`, only that many findings are listed, and the unread sources are left out.
+    """
     listed = finding_items(texts, checked)[:shown]
     return join(
         tag("ul", listed, class_="findings") if listed else None,
@@ -284,6 +290,7 @@ def crumbs(visit: Visit, prefix: bytes, at: str) -> Markup:
 
 
 def warnings(texts: Texts, notes: Iterable[Note]) -> list[Markup]:
+    """Render each distinct note as a warning."""
     return [notice(text, "warn") for text in dict.fromkeys(note.written(texts) for note in notes)]
 
 

@@ -91,6 +91,7 @@ class Listing:
         self.total = 0
         """The number of keys that the complete list will have."""
         self.reading: asyncio.Future[None] | None = None
+        """The task that fills the list. `Listings` starts it."""
 
     @property
     def is_complete(self) -> bool:
@@ -110,10 +111,12 @@ class Listing:
         )
 
     async def read(self, client: Client, rate: ReadRate) -> None:
+        """Fill the list, and record how long that took."""
         await self._read(client, rate)
         self.took_s = time.time() - self.started_at
 
     async def _read(self, client: Client, rate: ReadRate) -> None:
+        """Read the keys: those of a file at once, those of the cluster in requests of growing size."""
         if not isinstance(self.state, LiveState):
             revisions = await self.state.keys(self.prefix)
             self.keys, self.revisions = list(revisions), array("q", revisions.values())
@@ -140,10 +143,10 @@ class Listing:
     # ---- one level of the tree
 
     def level(self, prefix: bytes, start: bytes = b"", size: int = PAGE_ENTRIES) -> Level:
-        """A page of the entries directly below a prefix."""
+        """Return a page of at most `size` entries directly below a prefix, beginning at the key `start`."""
         first = bisect_left(self.keys, prefix)
         last = self._end(prefix, first)
-        at = max(first, min(last, bisect_left(self.keys, start))) if start else first
+        at = max(first, min(last, bisect_left(self.keys, start))) if start else first  # all three index `keys`
         before = self._back(prefix, first, at, size)
         entries: list[Entry] = []
         while at < last and len(entries) < size:
@@ -169,7 +172,7 @@ class Listing:
         return self._end(prefix, first) - first
 
     def _end(self, prefix: bytes, low: int) -> int:
-        """The end of the range of keys with this prefix."""
+        """Return the index in `keys` after the last key with this prefix. The search begins at the index `low`."""
         end = prefix_end(prefix) if prefix else b"\0"
         return len(self.keys) if end == b"\0" else bisect_left(self.keys, end, low)
 
@@ -187,7 +190,10 @@ class Listing:
         return prefix
 
     def _back(self, prefix: bytes, first: int, at: int, size: int) -> bytes | None:
-        """The first entry of the previous page."""
+        """Return the first key of the page before the one that begins at the index `at`; None if there is none.
+
+        `first` is the index at which the level begins. Each step goes back one entry: a key, or a whole directory.
+        """
         if at <= first:
             return None
         for _ in range(size):
@@ -222,6 +228,7 @@ class Listings:
         fitting = [listing for listing in self._lists if self._fits(listing, state, since)]
         listing = next((listing for listing in fitting if listing.covers(prefix)), None)
         if listing is None:
+            # A list of the same prefix may still be loading.
             same = (listing for listing in fitting if listing.prefix == prefix)
             listing = next(same, None) or await self._begin(prefix, state)
         listing.used = time.monotonic()
@@ -233,7 +240,7 @@ class Listings:
                 break
         if listing.reading.done() and listing.reading.exception() is not None:
             self._lists.remove(listing)
-            listing.reading.result()
+            listing.reading.result()  # raises that error
         return listing
 
     def clear(self) -> None:
@@ -244,6 +251,7 @@ class Listings:
         self._lists.clear()
 
     async def _begin(self, prefix: bytes, state: State | None) -> Listing:
+        """Start to read a new list, and cache it. If the cache is full, the oldest list is dropped."""
         listing = Listing(prefix, state or await present(self._client, prefix), is_present=state is None)
         listing.reading = asyncio.ensure_future(listing.read(self._client, self._rate))
         self._lists = [*self._lists[1 - LISTS_MAX :], listing]
@@ -252,6 +260,7 @@ class Listings:
 
     @staticmethod
     def _fits(listing: Listing, state: State | None, since: float) -> bool:
+        """Whether a cached list shows `state`; for None, whether it shows the present and is fresh."""
         if state is None:
             return listing.is_present and listing.is_fresh(since)
         if isinstance(state, FileState):

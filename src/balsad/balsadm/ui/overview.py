@@ -30,6 +30,7 @@ FINDINGS_SHOWN: Final = 3
 _QUOTA_PERCENT_WARN: Final = 75
 _QUOTA_PERCENT_BAD: Final = 90
 _LACKS_MEMBERS: Final = ("members-missing", "rebuild-unfinished")
+"""Findings with which a cluster is not called healthy, even if all members that it lists respond."""
 KINDS: Final[Mapping[str, str]] = {
     ClusterState.HEALTHY: "good",
     ClusterState.SINGLE: "good",
@@ -50,6 +51,7 @@ async def page(visit: Visit) -> Page:
     if visit.source is not None:
         await visit.source.refine_health(members)
     status = cluster_status(members)
+    # `checked` has the doctor's findings. It is None in a member's own pages, and while the checks are still running.
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
     if checked is not None and any(finding["id"] in _LACKS_MEMBERS for finding in checked.findings):
         status = replace(status, state=LOWERED_STATES.get(ClusterState(status.state), status.state))
@@ -98,14 +100,17 @@ def _last_known_members(visit: Visit) -> Markup:
 
 
 def _titled(texts: Texts, columns: Sequence[str], rows: Sequence[Sequence[Child]]) -> Markup:
+    """Render the table of members below its heading."""
     return join(tag("h2", texts("ui.members")), table(texts, columns, rows, texts("ui.members")))
 
 
 def _title(kind: str, text: str) -> Markup:
+    """Render the page's heading after a dot, whose CSS class is `kind`."""
     return tag("h1", tag("span", class_=f"dot {kind}", aria_hidden="true"), text)
 
 
 def _findings(visit: Visit, checked: CheckResults | None) -> Child:
+    """Render the worst findings, with links to the others and to the sources that could not be read."""
     texts = visit.texts
     if visit.source is None:
         return None
@@ -181,6 +186,7 @@ def _bar(share: float, kind: str) -> Markup:
 
 
 async def _backup_card(visit: Visit, checked: CheckResults | None) -> Markup:
+    """Render the age of the newest verified backup. It shows "…" while that is being read, and "?" if it is unknown."""
     texts = visit.texts
     title = texts("ui.card.backup")
     assert visit.source is not None
@@ -191,6 +197,7 @@ async def _backup_card(visit: Visit, checked: CheckResults | None) -> Markup:
     if listing is None:
         return card(title, "…")
     verified = next((backup for backup in listing.backups if backup.state == "proven"), None)
+    # The absence of backups is reported only after the checks have ended, and only if they could read the backups.
     if verified is None and (checked is None or any(source == "backups" for source, _, _ in checked.unread)):
         return card(title, "?" if checked else "…", tag("code", "balsadm cluster add NAME") if checked else None)
     if verified is None:

@@ -4,6 +4,9 @@ URL parameters of `/rollback`: `key` or `prefix`; `to`, the earlier state; `unti
 state; `only=deleted`, to undo only deletions; `plan`, the ID of a plan that was already made. A POST writes that plan.
 
 operations/old_keys.py plans, checks and writes. The same pages confirm a value that was typed (edit.py).
+
+`_plan` makes a `Preview`, which the visitor's `Plans` keep under an ID. `preview_page` shows it, and `_confirm` writes
+it. Its `plan` is `OldKeys` for a rollback, and a `KeyWrite` for a typed value.
 """
 
 from __future__ import annotations
@@ -77,11 +80,20 @@ class _PageRollback(Rollback):
     ) -> None:
         super().__init__(client, source, name, is_prefix=is_prefix, undone=undone, until=until)
         self.revision = self.old.revision
+        """The revision whose values are restored. `_before_deletion` may lower it."""
         self.notes: list[Note] = []
         self.present: dict[bytes, bytes] = {}
+        """The values that would be replaced, up to about PRESENT_BYTES_MAX in total."""
 
     async def differences(self) -> AsyncIterator[Difference]:
+        """Yield the differences to undo.
+
+        In each, `old` is the version to restore, and `new` the one that it replaces.
+        """
         size_bytes = 0
+        # A single object that was already terminating is restored to its version before that. With `until`, the base
+        # class must first decide whether the key is restored at all, so an undone deletion gets that version in the
+        # loop.
         earlier = None if self.is_prefix or self._until else await self._before_deletion()
         changes = super().differences() if earlier is None else _single(earlier)
         async for change in changes:
@@ -116,6 +128,7 @@ async def _single(change: Difference) -> AsyncIterator[Difference]:
 
 
 async def _plan(visit: Visit) -> Page:
+    """Plan the rollback that the URL describes, keep the plan for its confirmation, and render the preview."""
     key, when, until_point = visit.query.data("key"), visit.query.text("to"), visit.query.text("until")
     name = key or visit.query.data("prefix")
     if not when:
@@ -203,6 +216,7 @@ def _problem(texts: Texts, problem: Problem) -> Markup:
 
 
 def _row(visit: Visit, preview: Preview, key: bytes, kind: str, *, is_open: bool) -> list[Child]:
+    """Return the cells of a planned key: its name and the action, which unfolds to a changed value's difference."""
     texts, plan = visit.texts, preview.plan
     action: Child = texts(f"restore.is-{kind}" if isinstance(plan, OldKeys) else "ui.edit.new")
     if plan is not None and kind == "changed":
@@ -216,6 +230,7 @@ def _row(visit: Visit, preview: Preview, key: bytes, kind: str, *, is_open: bool
 
 
 def _confirmation_form(visit: Visit, preview: Preview, plan_id: str, name_error: str) -> Markup:
+    """Render the field for the cluster's name, and a button that says how many keys are written and deleted."""
     texts, plan = visit.texts, preview.plan
     puts, deletes, parts = 1, 0, 1
     if isinstance(plan, OldKeys):
@@ -258,6 +273,7 @@ async def _confirm(visit: Visit) -> Page:
 
 
 async def _write(visit: Visit, preview: Preview) -> Page:
+    """Write a confirmed plan, unless its source file has changed, and return the page with the result."""
     texts, plan = visit.texts, preview.plan
     assert plan is not None
     if not all(source.is_unchanged() for source in preview.sources):
@@ -271,6 +287,7 @@ async def _write(visit: Visit, preview: Preview) -> Page:
     except (RequestError, Problem) as error:
         if isinstance(plan, OldKeys):
             raise
+        # This page gets the typed value, so that the visitor does not lose it.
         return failure_page(visit, plan.key, plan.value, _problem(texts, _as_problem(visit, error)))
     finally:
         visit.visitor.listings.clear()
@@ -291,6 +308,7 @@ def _preview_again(texts: Texts, preview: Preview) -> Markup:
 
 
 async def _write_typed(visit: Visit, preview: Preview, write: KeyWrite) -> Page:
+    """Write a typed value. If the key has changed since it was read, return the conflict page instead."""
     texts, writer, key = visit.texts, KeyWriter(visit.client), write.key
     has_conflict = await writer.write([write])
     if has_conflict:
@@ -303,6 +321,7 @@ async def _write_typed(visit: Visit, preview: Preview, write: KeyWrite) -> Page:
 
 
 async def _write_old_keys(visit: Visit, preview: Preview, keys: OldKeys) -> Page:
+    """Write a rollback. An error is raised only if nothing was written; otherwise it becomes part of the result."""
     failure = None
     try:
         await keys.write()
@@ -314,6 +333,10 @@ async def _write_old_keys(visit: Visit, preview: Preview, keys: OldKeys) -> Page
 
 
 def _result(texts: Texts, preview: Preview, keys: OldKeys, failure: Problem | None) -> Page:
+    """Render the result of a rollback: what was written, conflicts, warnings, and a link that undoes it.
+
+    `failure` is the error that interrupted it, if any.
+    """
     outcome, undo = keys.outcome, keys.undo
     is_complete = failure is None and not outcome.has_gaps
     conflicts = None

@@ -44,6 +44,7 @@ PAGES: Final = {
 }
 """By path, the module whose `page(visit)` makes it, or MODULE:FUNCTION. Each is imported with its first visit."""
 _ONLY_WITH_TAB: Final = ("backups", "findings", "charts", "audit")
+"""These pages exist only on a site that has their tab."""
 FILES: Final = {
     "/style.css": ("style.css", "text/css; charset=utf-8"),
     "/page.js": ("page.js", "text/javascript; charset=utf-8"),
@@ -109,6 +110,7 @@ class Site:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
+        """Check the request's host and origin, then send a static file, or start a task that renders a page."""
         accepted = accepted_language(request.headers.get("accept-language", ""))
         texts = _texts(self._language or accepted or self._other_language, self._selection)
         if not is_own_name(request):
@@ -133,7 +135,10 @@ class Site:
         self._sessions.end()
 
     async def _respond_always(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
-        """The last resort uses no message and no layout, because either may be what failed."""
+        """Call `_respond`, and send a plain 500 if even that fails.
+
+        That response uses no message and no layout, because either may be what failed.
+        """
         try:
             await self._respond(request, responder, texts)
         except Exception as error:
@@ -142,6 +147,7 @@ class Site:
                 responder.respond(500, TEXT, b"Internal Server Error. The log of this program has the details.\n")
 
     async def _respond(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
+        """Find the visitor's session, end it if the login is no longer valid, and send the page or an error page."""
         visitor: Visitor | None = None
         try:
             visitor = self._sessions.find(request)
@@ -174,6 +180,7 @@ class Site:
         return [tab for tab in self._tabs if tab != "audit"]
 
     async def _page(self, request: HttpRequest, texts: Texts, visitor: Visitor | None) -> Page:
+        """Handle a token, a logout or a login; otherwise call the function in PAGES for the request's path."""
         query = Query(request.query)
         if query.text("token") and self._operator is not None:
             if self.token.take(query.text("token")):
@@ -222,6 +229,7 @@ class Site:
         return Page("balsadm", body, headers={"Set-Cookie": cookie})
 
     def _failed(self, error: Exception, texts: Texts, visitor: Visitor | None) -> Page:
+        """Return the error page, with status 502 for an error of etcd, 400 for a Problem, and 500 for a bug."""
         status = 400
         hint = sub(tag("a", texts("ui.needs-quorum"), href="/")) if may_lack_quorum(error) else None
         if isinstance(error, RequestError):

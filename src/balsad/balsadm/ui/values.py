@@ -1,4 +1,8 @@
-"""Values in readable formats (text, JSON, Kubernetes' YAML, hex), and differences between them."""
+"""Values in readable formats (text, JSON, Kubernetes' YAML, hex), and differences between them.
+
+A *kind* of line in a difference is also its CSS class: "deleted", "added", "context" for an unchanged line, or "place"
+for the mark that replaces omitted lines.
+"""
 
 from __future__ import annotations
 
@@ -193,6 +197,7 @@ def _context(lines: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def _replacement(removed: Sequence[str], added: Sequence[str]) -> list[tuple[str, str]]:
+    """Return the rows for lines that were replaced. A single changed line is shortened to the part that differs."""
     if len(removed) == len(added) == 1:
         removed, added = _shorten_equal_ends(removed[0], added[0])
     return [("deleted", f"-{line}") for line in removed] + [("added", f"+{line}") for line in added]

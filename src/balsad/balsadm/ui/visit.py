@@ -113,12 +113,24 @@ class CheckResults:
 class DataSource(Protocol):
     """Data that only `balsadm` has: backups and the doctor's checks. Each method may raise Problem.
 
-    None while the checks are still running. Recent findings are reused as long as `cluster_state` is unchanged.
+    `ClusterDataSource` in data_source.py implements it.
     """
 
-    async def findings(self, cluster_state: str = "") -> CheckResults | None: ...
-    async def backups(self, *, prefers_fresh: bool = False) -> BackupListing | None: ...
-    async def open(self, when: str, about: bytes) -> OpenedState: ...
+    async def findings(self, cluster_state: str = "") -> CheckResults | None:
+        """Return the doctor's findings; None while the checks are still running.
+
+        Recent findings are reused as long as `cluster_state`, any text that summarizes the cluster's health, is
+        unchanged.
+        """
+
+    async def backups(self, *, prefers_fresh: bool = False) -> BackupListing | None:
+        """Return the cached list of backups; None while it is being read.
+
+        `prefers_fresh` waits a moment for a newer one.
+        """
+
+    async def open(self, when: str, about: bytes) -> OpenedState:
+        """Open the state that `when` names, as for `--at`. `about` is a key that will be read."""
 
     async def refine_health(self, members: Sequence[MemberStatus]) -> None:
         """Revise doubtful verdicts with the members' metrics, as `balsadm status` does."""
@@ -154,9 +166,12 @@ class AuditLog(Protocol):
 
 @dataclass(slots=True)
 class Visit:
+    """One HTTP request, and everything that a page needs to respond to it."""
+
     path: str
     query: Query
     form: Query
+    """The fields of a POST request. `query` has the parameters of the URL."""
     is_post: bool
     texts: Texts
     title: str
@@ -170,6 +185,7 @@ class Visit:
     """The last hour of each member whose metrics are read, by its name."""
     audit: AuditLog | None = None
     recorded: Recorded | None = None
+    """Reads the guard's samples, for periods longer than an hour."""
 
     @property
     def client(self) -> Client:
