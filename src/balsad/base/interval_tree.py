@@ -27,6 +27,11 @@ OPEN_END: Final = b"\0"
 
 
 class _Node(Generic[V]):
+    """One range, from `start` to before `end`. With `is_open` it has no end, and `end` is empty.
+
+    `highest` is the highest end in the node's subtree, and `highest_open` says whether any range there has no end.
+    """
+
     __slots__ = ("end", "height", "highest", "highest_open", "is_open", "left", "right", "start", "value")
 
     def __init__(self, start: bytes, end: bytes, is_open: bool, value: V) -> None:
@@ -55,6 +60,7 @@ def _height(node: _Node[V] | None) -> int:
 
 
 def _refresh(node: _Node[V]) -> None:
+    """Recompute a node's `height`, `highest` and `highest_open` from its children."""
     left, right = node.left, node.right
     node.height = 1 + max(_height(left), _height(right))
     highest, is_open = node.end, node.is_open
@@ -85,6 +91,7 @@ def _rotate_left(node: _Node[V]) -> _Node[V]:
 
 
 def _balance(node: _Node[V]) -> _Node[V]:
+    """Rotate a subtree whose sides differ in height by more than one, and return its root."""
     _refresh(node)
     lean = _height(node.left) - _height(node.right)
     if lean > 1:
@@ -196,11 +203,13 @@ class IntervalTree(Generic[V]):
         return _balance(node)
 
     def _remove(self, node: _Node[V], start: bytes, stop: bytes, is_open: bool) -> _Node[V] | None:
+        """Remove a range that exists below `node`, and return the new root of that subtree."""
         if node.start == start and node.end == stop and node.is_open == is_open:
             if node.left is None:
                 return node.right
             if node.right is None:
                 return node.left
+            # The next range in order takes the place of a node with two children.
             heir = node.right
             while heir.left is not None:
                 heir = heir.left

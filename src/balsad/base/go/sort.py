@@ -19,6 +19,7 @@ _LONG_MIN: Final = 50
 """From this length on, the pivot is chosen among nine items, and a few misplaced items are moved one by one."""
 _REPAIRS_MAX: Final = 5
 _INVERSIONS_MAX: Final = 12
+"""The number of pairs that `_choose_pivot` compares in a long part. If all descend, the part is reversed first."""
 _WORD: Final = (1 << 64) - 1
 
 
@@ -42,6 +43,11 @@ class _Sorter(Generic[ItemT]):
         self.rows[first], self.rows[second] = self.rows[second], self.rows[first]
 
     def sort(self, start: int, stop: int, shuffles_left: int) -> None:
+        """Sort a part by quicksort, recursing into the shorter side and looping on the longer one.
+
+        After an unbalanced partition, a few rows are shuffled to break the pattern. When `shuffles_left` is used up,
+        heapsort takes over. `looks_sorted` means that the last partition had to swap nothing.
+        """
         rows = self.rows
         is_balanced = looks_sorted = True
         while (length := stop - start) > _STABLE_MAX:
@@ -85,6 +91,7 @@ class _Sorter(Generic[ItemT]):
         return pivot, inversions + count
 
     def _median(self, positions: list[int]) -> tuple[int, int]:
+        """Return the position of the median of three rows, and how many compared pairs were in descending order."""
         inversions = 0
         for at in (0, 1, 0):
             if self._less(positions[at + 1], positions[at]):
@@ -151,6 +158,7 @@ class _Sorter(Generic[ItemT]):
             self._sink(start, 0, last)
 
     def _sink(self, start: int, root: int, length: int) -> None:
+        """Move `root` down in the max-heap of `length` rows at `start`. `root` is relative to `start`."""
         while (child := 2 * root + 1) < length:
             if child + 1 < length and self._less(start + child, start + child + 1):
                 child += 1

@@ -81,6 +81,10 @@ class Certificate:
                 self._read_extensions(*enter(der, start, after))
 
     def _read_extensions(self, at: int, end: int) -> None:
+        """Record the extensions between two offsets.
+
+        Each is an object identifier, an optional critical flag and a value.
+        """
         der = self.der
         while at < end:
             start, at = enter(der, at, end)
@@ -95,6 +99,7 @@ class Certificate:
             self.extensions[kind] = der[start:after]
 
     def signed_part_and_signature(self) -> tuple[bytes, bytes]:
+        """Return the bytes that the issuer has signed (TBSCertificate), and the signature."""
         der = self.der
         signed_start, end = enter(der, 0, len(der))
         _, signed_end = enter(der, signed_start, end)

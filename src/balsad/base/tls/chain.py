@@ -5,6 +5,8 @@
 Every CA with a matching name is tried, and any certificate in the trust file is a root. The caller supplies the
 verification of a signature, so this module needs no cryptographic library.
 
+A `Link` is one parsed certificate. A chain is a list of them that begins with the leaf.
+
 Source: Go crypto/x509 verify.go (buildChains, isValid, checkChainForKeyUsage) and x509.go (CheckSignatureFrom);
 RFC 5280, 6.
 """
@@ -93,9 +95,11 @@ class ChainSearch:
         return []
 
     def _complete(self, chain: list[Link]) -> list[Link]:
+        """Return a chain that has reached a root if it is valid as a whole; otherwise an empty list."""
         return chain if self._passes(self._chain_fault(chain)) else []
 
     def _certificate_fault(self, link: Link) -> str:
+        """Return what is wrong with one certificate by itself: its extensions, its period of validity or its key."""
         if link.has_unhandled_extension:
             return "unhandled critical extension"
         if not link.not_before <= self._now <= link.not_after:
@@ -107,6 +111,10 @@ class ChainSearch:
         return ""
 
     def _issuer_fault(self, parent: Link, chain: list[Link], *, is_root: bool) -> str:
+        """Return why `parent` may not be the issuer of the chain's last certificate.
+
+        The signature is not checked here.
+        """
         # CAs that predate extensions are accepted if they are in the trust file.
         if not (parent.is_ca or (is_root and parent.version < 3)) or not parent.may_sign:
             return f"{UNKNOWN_AUTHORITY}: the issuer lacks the basic constraint CA:TRUE or the key usage keyCertSign"
@@ -118,6 +126,7 @@ class ChainSearch:
         return ""
 
     def _chain_fault(self, chain: list[Link]) -> str:
+        """Return what is wrong with a whole chain: its purposes, name constraints or policies."""
         if any(link.purposes and {self._purpose, ANY_PURPOSE}.isdisjoint(link.purposes) for link in chain):
             return WRONG_PURPOSE
         names = []

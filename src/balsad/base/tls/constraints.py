@@ -17,15 +17,21 @@ Name = tuple[int, bytes]
 EMAIL, DNS, URI, IP = 0x81, 0x82, 0x86, 0x87
 SUPPORTED_KINDS: Final = (EMAIL, DNS, URI, IP)
 _PERMITTED, _EXCLUDED = 0xA0, 0xA1
+# It captures the host and port of a URI.
 _URI_AUTHORITY: Final = rb"(?:[A-Za-z][A-Za-z0-9+.-]*:)?//(?:[^/?#]*@)?([^/?#]*)"
 _HOST_AND_PORT: Final = rb"(\[[^]]+]|[^ :[\\^`{|}]*)(:\d*)?"
+# It matches a control character, a colon in the first segment of a URI without a scheme, or a bad % escape in a path.
 _INVALID_URI: Final = rb"[\x00-\x1f\x7f]|^(?![A-Za-z][A-Za-z0-9+.-]*:)[^/?#]*:|^[^?/]*/[^?]*%(?![0-9A-Fa-f]{2})"
+# It matches a host that is an IPv6 or IPv4 address.
 _ADDRESS: Final = rb"\[.*|\d+\.\d+\.\d+\.\d+"
 _ATOM: Final = rb"[\w!#$%&'*+/=?^`{|}~-]+"
+# It captures a quoted local part, an unquoted one, and the domain.
 _MAILBOX: Final = rb'(?:"([^"\\]*)"|(%b(?:\.%b)*))@(.*)' % (_ATOM, _ATOM)
 
 
 class NameConstraints:
+    """The parsed extension of a CA. A *bound* is the name at the top of a permitted or excluded subtree."""
+
     def __init__(self, extension: bytes) -> None:
         """Raises ValueError if the extension is malformed."""
         subtrees = dict(children(content(extension)))
@@ -77,6 +83,7 @@ def parse_alternative_names(extension: bytes) -> list[Name]:
 
 
 def _parse_subtrees(subtrees: bytes) -> list[Name]:
+    """Return the bounds in a DER list of subtrees. Raises ValueError if one is malformed."""
     bounds = []
     for _, subtree in children(subtrees):
         (kind, value), *_ = children(subtree)
@@ -111,6 +118,7 @@ def _domain(name: Name) -> bytes:
 
 
 def _checked_domain(domain: bytes) -> bytes:
+    """Return a domain in lower case. Raises ValueError for an empty label or a character that is not visible ASCII."""
     if domain and not (all(domain.split(b".")) and all(0x20 < byte < 0x7F for byte in domain)):
         raise ValueError("invalid domain name")
     return domain.lower()
@@ -125,6 +133,7 @@ def _mailbox(address: bytes) -> tuple[bytes, bytes]:
 
 
 def _uri_host(uri: bytes) -> bytes:
+    """Return the host of a URI without its port; empty if it has none. Raises ValueError for an invalid URI."""
     authority = re.match(_URI_AUTHORITY, uri)
     host = re.fullmatch(_HOST_AND_PORT, _checked_domain(authority[1]) if authority else b"")
     if host is None or re.search(_INVALID_URI, uri):

@@ -60,6 +60,7 @@ HAS_MESSAGES: Final = hasattr(ssl.SSLContext, "_msg_callback")
 SHA1_WARNING: Final = "accepting insecure SHA-1 signatures, because the certificate {} has one: have it reissued"
 
 _NATIVE: Final = vars(_ssl._SSLContext)
+"""The attribute descriptors of the C class, through which the Python properties of `ssl.SSLContext` are bypassed."""
 _NATIVE_SETTINGS: Final = ("options", "verify_flags", "verify_mode", "minimum_version", "maximum_version")
 
 _HANDSHAKE: Final = 22
@@ -75,6 +76,7 @@ _COMMON_REFUSALS: Final = (UNKNOWN_AUTHORITY, EXPIRED, WRONG_PURPOSE)
 """OpenSSL has a specific alert and error for these. If it does not object, the end of the handshake fails."""
 _DER: Final = 2  # _ssl.ENCODING_DER
 _TRUSTING_MAX: Final = 200
+"""The size limit of the cache of `_context_trusting`."""
 _CLIENT_AND_SERVER: Final = b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x02\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01"
 # OpenSSL's appendix to a certificate: purposes for which it is trusted or rejected. Source: X509_CERT_AUX.
 _TRUST: Final = b"\x30\x16\x30\x14" + _CLIENT_AND_SERVER
@@ -96,6 +98,7 @@ class TlsObject(_CertificateCheck, ssl.SSLObject):
     socket: socket.socket | None = None
 
     def do_handshake(self) -> None:
+        """Continue the handshake. On failure, send the alert; on success, apply our own verdict too."""
         try:
             super().do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -116,6 +119,7 @@ class TlsObject(_CertificateCheck, ssl.SSLObject):
         vars(self).update(read=native.read, write=native.write, pending=native.pending)
 
     def _send_alert(self) -> None:
+        """Write OpenSSL's pending output, which has the alert, directly to the socket."""
         if self.socket is None or self.outgoing is None:
             return
         try:
@@ -233,6 +237,9 @@ class TrustContext(ssl.SSLContext):
         server_hostname: str | bytes | None = None,
         session: ssl.SSLSession | None = None,
     ) -> ssl.SSLObject:
+        """Create a connection for an event loop, and give it its socket and output buffer, so that it can send an
+        alert.
+        """
         ssl_object = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
         if isinstance(ssl_object, TlsObject):
             ssl_object.outgoing = outgoing
@@ -256,6 +263,8 @@ class TrustContext(ssl.SSLContext):
             if not shown:
                 return
             verdict = self._check(connection, shown)
+            # In the two other cases, an incomplete verdict and a common refusal, OpenSSL decides with this same
+            # context.
             if not verdict.refusal and verdict.is_complete:
                 connection.context = self._context_trusting(verdict.anchors)
             elif verdict.refusal and verdict.refusal not in _COMMON_REFUSALS:
@@ -312,6 +321,7 @@ def _established_context() -> ssl.SSLContext:
 
 
 def _add(context: ssl.SSLContext, certificate: bytes, mark: bytes) -> None:
+    """Add a certificate to a context's trust store, with the `mark` _TRUST or _REJECT."""
     with as_file(to_pem(certificate + mark, "TRUSTED CERTIFICATE")) as path:
         context.load_verify_locations(path)
 
@@ -351,6 +361,7 @@ def _explain(error: ssl.SSLError, check: _CertificateCheck) -> None:
 
 
 def _with_refusal(error: ssl.SSLCertVerificationError, check: _CertificateCheck) -> ssl.SSLCertVerificationError:
+    """Rewrite an error so that it has the code and text of our refusal, and return it."""
     error.library, error.reason = "SSL", "CERTIFICATE_VERIFY_FAILED"
     error.verify_code, error.verify_message = check.refusal_code, check.refusal
     error.strerror = f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {check.refusal}"

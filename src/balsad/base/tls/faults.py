@@ -28,6 +28,8 @@ _WEAK: Final = {
 
 
 class Block(NamedTuple):
+    """A PEM block: the label after BEGIN, its first line's number in the cleaned file, and its base64 text."""
+
     label: str
     line: int
     body: bytes
@@ -119,6 +121,7 @@ def blocks(data: bytes) -> list[Block]:
 
 
 def _check_certificates(path: str, key_path: str, data: bytes, raw: bytes) -> None:
+    """Raise TlsFileError if a file has no certificate, or a damaged one. `data` is the cleaned form of `raw`."""
     pem_blocks = blocks(data)
     if not pem_blocks:
         _fail(f"tls: failed to find any PEM data in certificate input: {path}{_describe_non_pem(raw)}")
@@ -139,6 +142,7 @@ def _check_certificates(path: str, key_path: str, data: bytes, raw: bytes) -> No
 
 
 def _check_key(path: str, data: bytes, raw: bytes) -> None:
+    """Raise TlsFileError if a file has no private key, or an encrypted one. `data` is the cleaned form of `raw`."""
     pem_blocks = blocks(data)
     if not pem_blocks:
         _fail(f"tls: failed to find any PEM data in key input: {path}{_describe_non_pem(raw)}")
@@ -186,6 +190,7 @@ def _describe_non_pem(data: bytes) -> str:
 
 
 def _words(error: Exception) -> str:
+    """Return OpenSSL's reason code as lower-case words, or else the error's text."""
     reason = getattr(error, "reason", None)
     return reason.lower().replace("_", " ") if reason else str(error)
 

@@ -140,6 +140,7 @@ def why_untrusted(trusted_ca_file: str) -> str:
 
 
 def key_bits(certificate: bytes) -> int:
+    """Return the length of a DER certificate's RSA key; 0 for another kind of key, or if it cannot be parsed."""
     try:
         return Certificate(certificate).rsa_bits
     except DerError:

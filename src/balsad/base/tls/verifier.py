@@ -7,6 +7,9 @@ The rule decides on every chain. Only the verification of signatures is done in 
 - OpenSSL refuses some chains that clusters depend on: a certificate whose key usage lacks digitalSignature (the recipe
   of Kubernetes' manual), an old and a new CA of the same name, a CA that was renewed with its old key. `signatures`
   verifies those, and the chains of resumed sessions.
+
+`shown` is what the peer has sent, its own certificate (the leaf) first. An *anchor* is a certificate that OpenSSL is
+told to trust, so that it accepts a chain whose signatures were verified here.
 """
 
 from __future__ import annotations
@@ -84,6 +87,8 @@ class Verifier:
         return verdict
 
     def _decide(self, shown: list[Link], now: str, needs_signatures: bool) -> Verdict:
+        """Search for a valid chain, and verify its signatures here unless OpenSSL can. Raises ValueError."""
+        # Only a trusted certificate whose name occurs in the shown ones can be a root.
         names = dict.fromkeys(_folded(name) for link in shown for name in (link.subject, link.issuer))
         candidates = [certificate for name in names for certificate in self._trusted_by_name.get(name, ())]
         roots = []
@@ -122,6 +127,7 @@ class Verifier:
         return [leaf.der]
 
     def _has_ordinary_usage(self, leaf: Link) -> bool:
+        """Whether OpenSSL would accept the leaf's key usage and extended key usage for our purpose."""
         if leaf.has_netscape_type or (ANY_PURPOSE in leaf.purposes and self._purpose not in leaf.purposes):
             return False
         return leaf.key_usage is None or bool(leaf.key_usage & _WANTED[self._purpose])
@@ -152,6 +158,7 @@ def _load_signature_check() -> Callable[[Link, Link], bool] | None:
 
 
 def _left_to_openssl(parent: Link, child: Link) -> bool:
+    """Accept any signature. It replaces the real check where OpenSSL verifies the signatures."""
     return True
 
 
