@@ -38,6 +38,7 @@ _FAILURE_PAUSE_S: Final = 0.1
 
 
 def _after_fork() -> None:
+    """In a forked child, record the new process ID, and leave the renewal of the leases to the parent."""
     global _process
     _process = os.getpid()
     for runner in _runners:
@@ -53,7 +54,11 @@ P = ParamSpec("P")
 
 
 class _Job(Generic[T]):
-    """A call that one thread waits for."""
+    """A call that one thread waits for.
+
+    `_ended` is a lock that is held until the call ends. `jobs`, which the methods take, is the runner's set of
+    unfinished calls. Whoever removes a job from it releases that lock, so it is released only once.
+    """
 
     __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_cancelled", "_task", "error", "failure", "value")
 
@@ -74,6 +79,7 @@ class _Job(Generic[T]):
         self._task = loop.create_task(self._work(jobs))
 
     async def _work(self, jobs: set[_Job[Any]]) -> None:
+        """Await the call in the loop's thread, store its result or error, and release the waiting thread."""
         self._has_begun = True
         try:
             if self._is_cancelled:
@@ -130,6 +136,7 @@ class Runner:
                 self._start()
 
     def _start(self) -> None:
+        """Create the loop and start its thread: at first, and again in a forked child."""
         loop, jobs = ThreadLoop(), set[_Job[Any]]()
         for client in self.clients:
             # Reset the clients created before the fork. Other threads may call at once, so this runs first in the loop.
@@ -218,6 +225,7 @@ class Runner:
         self._end()
 
     def _post(self, callback: Callable[..., object], *args: Any) -> None:
+        """Schedule a callback in the loop's thread. Raises ClientClosedError."""
         if self._closed:
             raise ClientClosedError
         self.loop.call_soon_threadsafe(callback, *args)
@@ -256,6 +264,7 @@ def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
 
 
 def _end_jobs(loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
+    """Cancel the unfinished calls of a closing client, and run the loop briefly so that they can end."""
     # These iterations let watch readers observe the end of the watch. Tasks that still run afterwards are cancelled.
     for _ in range(3):
         loop.catch_up()

@@ -251,7 +251,7 @@ class Channel:
         repeatable: bool = False,
         require_leader: bool = False,
     ) -> M:
-        """One request, encoded or not, and one response. Raises RequestError."""
+        """One request, encoded or not, and one response. `repeatable`: it may be applied twice. Raises RequestError."""
         data = request if isinstance(request, bytes) else encode(request)
         if self.request_bytes_max and len(data) > self.request_bytes_max:
             status = too_large("send", len(data), self.request_bytes_max)
@@ -261,7 +261,7 @@ class Channel:
         if self.lacks_token and not self.token and self.authenticate is not None and path != _AUTHENTICATE:
             await self._log_in(deadline)
         is_write = not (repeatable or path.startswith(LOCAL_SERVICES))
-        waits_for_leader = is_write and not require_leader and self.holds_writes
+        waits_for_leader = is_write and not require_leader and self.holds_writes  # resent after a "no leader" refusal
         attempts: Attempts | None = None
         while True:
             wire = self.ready_wire() or await self._pick(deadline)
@@ -284,7 +284,7 @@ class Channel:
                     self._overdue.forget(reply)
             response, ended = reply.answer, reply.status
             assert ended is not None, "a task resumes when its reply has ended"
-            if attempts is not None and attempts.leaderless and ended.text != NO_LEADER:
+            if attempts is not None and attempts.leaderless and ended.text != NO_LEADER:  # a leader may be back
                 self._leader_wait.release_all()
             if ended.code == OK and response is not None:
                 if not self.response_bytes_max or len(response) <= self.response_bytes_max:
@@ -292,7 +292,7 @@ class Channel:
             if ended.code == DEADLINE_EXCEEDED:
                 connection.cancel(reply)
                 wire.flush_soon()
-                if deadline is not None and connection.bytes_received == received_before:
+                if deadline is not None and connection.bytes_received == received_before:  # the server was silent
                     wire.doubt()
             attempts = attempts or Attempts()
             await self._handle_failure(attempts, reply, wire, path, deadline, repeatable, waits_for_leader)
@@ -343,7 +343,7 @@ class Channel:
                 self._report(attempts, Status(DEADLINE_EXCEEDED, DEADLINE_TEXT), wire)
                 raise self._expired(f"{wire.endpoint} has no leader; nothing was written", was_sent=False)
             return
-        if status.unprocessed:
+        if status.unprocessed:  # the server never began the call, so even a write can be sent again
             return
         self._report(attempts, status, wire)
         if status.text in (BAD_TOKEN, OLD_USERS, NO_USER) and path != _AUTHENTICATE:
@@ -450,9 +450,7 @@ class Channel:
         return any(wire is not None and not wire.is_doubtful for wire in others)
 
     def leave(self, stream: RpcStream) -> bool:
-        """Send new calls elsewhere, because this stream's member is unresponsive. False if there is no other
-        endpoint.
-        """
+        """Send new calls elsewhere, as this stream's member is unresponsive. False if there is no other endpoint."""
         link = next((candidate for candidate in self.links if candidate.wire is stream.wire), None)
         if link is None or not self._has_other(link):
             return False
@@ -497,6 +495,7 @@ class Channel:
             await self._wait_for_change(deadline)
 
     async def _wait_for_change(self, deadline: float | None) -> None:
+        """Wait until a link becomes usable or backs off, a login ends, the channel closes, or the deadline passes."""
         waiter = self.loop.create_future()
         self._waiters.append(waiter)
         timer = None
@@ -552,6 +551,7 @@ class Channel:
             wake(waiter)
 
     async def _pause(self, seconds: float, deadline: float | None, status: Status) -> None:
+        """Sleep before a retry. If the deadline passes, raise CallTimeoutError with `status` as its reason."""
         if deadline is not None:
             seconds = min(seconds, max(0.0, deadline - self.loop.time()))
         await sleep(self.loop, seconds)
@@ -574,6 +574,7 @@ class Channel:
         return error
 
     def _expired(self, reason: str, *, was_sent: bool) -> CallTimeoutError:
+        """Build a timeout error. `was_sent` is False if the request is known not to have been applied."""
         from balsad.client.errors import CallTimeoutError
 
         error = CallTimeoutError()

@@ -69,7 +69,7 @@ class Direct:
                 self._used_at = monotonic()
                 return response
         except (InvalidAuthTokenError, AuthOldRevisionError, UserEmptyError):
-            # The client's thread renews it.
+            # The token was refused. The call is repeated below in the client's thread, which renews the token.
             self._drop()
         except RequestError:
             if self._closed:
@@ -101,7 +101,11 @@ class Direct:
             self._drop()
 
     def _ready_loop(self) -> ThreadLoop | None:
-        """The loop, if a call can begin there now."""
+        """Return the direct path's loop, or None if this call must use the client's thread.
+
+        While the path is closed, count the calls, and open it once they are frequent. While it is open, close it if the
+        endpoints have changed or the connection was lost.
+        """
         loop = self._loop
         now = monotonic()
         if loop is None:
@@ -151,6 +155,7 @@ class Direct:
 
 
 def _close_if_idle(known: weakref.ref[Direct]) -> None:
+    """Check in the client's thread, once a second, whether the direct path is idle, until it is closed."""
     direct = known()
     if direct is not None and direct._close_unless_used():
         direct._runner.later(_IDLE_S, _close_if_idle, known)

@@ -99,6 +99,7 @@ class Election:
             await entry.leave()
             self.header = entry.header
         elif self.key:
+            # The server's election service has set `key` and `revision`, to resign a campaign of an earlier call.
             key, self.key = self.key, b""
             response = await self._session.client.kv.txn(
                 [compare(key, "create_revision", "=", self.revision)], [delete_request(key)]
@@ -139,6 +140,7 @@ async def observe(
                 header, leader = await _first_put(client, prefix, response.header.revision)
         except (ClusterReplacedError, CompactedError, FutureRevError):
             continue
+        # After a broken watch, the same leader and value may be read again.
         if (leader.key, leader.mod_revision) != last_yielded:
             last_yielded = leader.key, leader.mod_revision
             yield RangeResponse(header=header, kvs=[leader])

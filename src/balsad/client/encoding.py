@@ -83,6 +83,7 @@ def blob(tag: bytes, value: bytes) -> bytes:
 
 
 def by_name(kind: type[Message]) -> dict[str, Field]:
+    """Return the fields of a message class by name, from a cache."""
     table = _names.get(kind)
     if table is None:
         if not hasattr(kind, "FIELDS"):
@@ -101,6 +102,8 @@ def encode(message: Message) -> bytes:
     for name, value in values.items():
         item = fields.get(name)
         if item is None:
+            # A received header is still undecoded. Reading the attribute decodes it, and then the encoding starts
+            # again.
             if name == HEADER and "header" not in values:
                 getattr(message, "header")  # noqa: B009
                 return encode(message)
@@ -124,6 +127,7 @@ def encode(message: Message) -> bytes:
 
 
 def _append_all(parts: list[bytes], item: Field, values: Sequence[Any]) -> None:
+    """Append the encoding of a repeated field. Numbers are packed into one length-delimited value."""
     if item.kind <= BOOL:
         packed = b"".join([uvarint(int(value) & _MASK) for value in values])
         parts += (uvarint(item.number << 3 | 2), uvarint(len(packed)), packed)
@@ -133,6 +137,7 @@ def _append_all(parts: list[bytes], item: Field, values: Sequence[Any]) -> None:
 
 
 def _append(parts: list[bytes], item: Field, value: object) -> None:
+    """Append the tag and the encoding of one value, even if it is zero."""
     if item.kind <= BOOL:
         if not isinstance(value, int):
             raise TypeError(f"{item.name} must be an integer, not {value!r}")
@@ -150,6 +155,7 @@ def _append(parts: list[bytes], item: Field, value: object) -> None:
 
 
 def _by_tag(kind: type[Message]) -> dict[int, Field]:
+    """Build and cache a class's fields by tag. A repeated number has two tags: unpacked and packed."""
     table = {item.number << 3 | (0 if item.kind <= BOOL else 2): item for item in kind.FIELDS}
     for item in kind.FIELDS:
         if item.repeated and item.kind <= BOOL:
@@ -223,6 +229,7 @@ def decode(kind: type[M], data: bytes, pos: int = 0, end: int = -1) -> M:
 
 
 def _add(values: dict[str, Any], item: Field, value: object) -> None:
+    """Append a decoded value to a repeated field."""
     kept = values.get(item.name)
     if kept is None:
         values[item.name] = [value]
@@ -242,6 +249,7 @@ def _decode_scalar(values: dict[str, Any], item: Field, tag: int, number: int, d
 
 
 def _read_packed(values: dict[str, Any], item: Field, data: bytes, pos: int, stop: int) -> int:
+    """Append the packed varints from `pos` to `stop` to a repeated field, and return `stop`."""
     numbers: list[object] = []
     while pos < stop:
         number, pos = _read_uvarint(data, pos)
@@ -264,6 +272,7 @@ _long_varints: dict[bytes, tuple[int, int]] = {}
 
 
 def _read_uvarint(data: bytes, pos: int) -> tuple[int, int]:
+    """Return the varint at `pos` and the offset after it. Raises IndexError if it is cut off, and CodecError."""
     first = data[pos]
     if first < 128:
         return first, pos + 1

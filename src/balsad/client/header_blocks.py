@@ -62,6 +62,7 @@ class RequestBlocks:
             + string_literal(b"trailers")
         )
         self.made: dict[tuple[str, Metadata], bytes] = {}
+        """The cache of blocks, by path and metadata. The connection reads it directly."""
 
     def make(self, path: str, metadata: Metadata) -> bytes:
         """The block of a call that is not in `made`."""
@@ -120,6 +121,7 @@ class ResponseBlocks:
             # The block has only one-byte indexes.
             self.known[block] = headers
         else:
+            # This block may have changed the dynamic table, and with it the meaning of cached blocks.
             for known in [cached for cached in self.known if cached not in _KEEP_TABLE]:
                 del self.known[known]
         return headers

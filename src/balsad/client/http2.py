@@ -6,7 +6,8 @@
 The owner gives received bytes to `receive`, writes what `data_to_send` returns
 after every call, and calls `lost` when the socket is gone. The handler of a
 `Stream` receives every message and, exactly once, the final status. A `Reply` that
-ended is in `ended`, for the owner to resume.
+ended is in `ended`, for the owner to resume. To *credit* received bytes is to
+return them to the server's flow-control window; `to_credit` counts those that are still to be returned.
 
 Source: RFC 9113 (HTTP/2), gRPC over HTTP/2.
 """
@@ -84,7 +85,7 @@ Source: grpc-go internal/transport/bdp_estimator.go.
 
 
 class ClientConnection(FastResponses):
-    """The client's side of one HTTP/2 connection."""
+    """The client's side of one HTTP/2 connection. The base class has `_streams`, `ended` and the fast path."""
 
     __slots__ = (
         "_at_once_max",
@@ -142,8 +143,8 @@ class ClientConnection(FastResponses):
         self._in = b""  # an incomplete frame
         self._waiting: deque[tuple[Call, bytes]] = deque()  # calls above the server's limit, with their header blocks
         self._next_id = 1
-        self._window = WINDOW_DEFAULT
-        self._initial_window = WINDOW_DEFAULT
+        self._window = WINDOW_DEFAULT  # the bytes that may still be sent on the connection
+        self._initial_window = WINDOW_DEFAULT  # the send window of a new stream
         self._frame_size = FRAME_SIZE_MAX
         self._streams_max = 100
         self._at_once_max = 0
@@ -201,7 +202,7 @@ class ClientConnection(FastResponses):
             or size > self._window
             or number > _STREAM_ID_MAX
         ):
-            reply.id = 0
+            reply.id = 0  # the shortcut below does not apply; `_start` assigns the ID
             self._begin(reply, path, metadata)
             self.send(reply, message, last=True)
             return reply
@@ -265,6 +266,7 @@ class ClientConnection(FastResponses):
     # ---- sending
 
     def _begin(self, call: Call, path: str, metadata: Metadata) -> None:
+        """Start a call, or queue it if the server's limit of concurrent streams is reached."""
         assert not self.closed and not self.draining, "a call needs a live connection"
         block = self._requests.made.get((path, metadata)) or self._requests.make(path, metadata)
         if len(self._streams) >= self._streams_max:
@@ -301,7 +303,7 @@ class ClientConnection(FastResponses):
 
     def _pump(self, call: Call) -> None:
         """Send as much as the flow-control windows allow."""
-        if not call.id:
+        if not call.id:  # the call is still in `_waiting`
             return
         queue = call.queue
         while queue:
@@ -346,7 +348,7 @@ class ClientConnection(FastResponses):
         if self._in:
             data = self._in + data
             self._in = b""
-        pos = 0 if self._header_stream or self._waiting else self._parse_responses(data)
+        pos = 0 if self._header_stream or self._waiting else self._parse_responses(data)  # the fast path
         if pos < len(data):
             self._take_frames(data, pos)
         if self._to_credit >= _CONNECTION_CREDIT:
@@ -399,7 +401,7 @@ class ClientConnection(FastResponses):
                 if headers is None or headers.before_end is not None:
                     self._on_headers(flags, stream_id, payload)
                 else:
-                    self._before = payload
+                    self._before = payload  # the normal start of a response; `FastResponses` may learn it
             elif kind == HEADERS and flags & _WHOLE_HEADERS == FLAG_END_HEADERS:
                 self._on_headers(flags, stream_id, payload)
             elif kind == WINDOW_UPDATE:
@@ -441,7 +443,7 @@ class ClientConnection(FastResponses):
     def _on_settings(self, flags: int, payload: bytes) -> None:
         if flags & FLAG_ACK:
             return
-        streams_max = self._streams_max if self.ready else WINDOW_MAX
+        streams_max = self._streams_max if self.ready else WINDOW_MAX  # no limit unless the first SETTINGS has one
         for name, value in read_settings(payload):
             if name == SETTINGS_MAX_CONCURRENT_STREAMS:
                 streams_max = value
@@ -576,12 +578,12 @@ class ClientConnection(FastResponses):
         call = self._streams.pop(stream_id, None)
         if call is None:
             return
-        if call.queue:
+        if call.queue:  # the server has ended the call before the whole request was sent
             self.out.append(rst_stream(stream_id, NO_ERROR))
             call.queue = None
         self._end(call, headers.at_end)
         if call.answer is not None and block in known and self._before in known:
-            self._expect(self._before, block, headers.at_end)
+            self._expect(self._before, block, headers.at_end)  # the next responses probably have the same blocks
         if self._waiting:
             self._start_waiting()
 

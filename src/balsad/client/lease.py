@@ -55,7 +55,9 @@ class KeepAlive:
         """When the lease expires unless it is renewed, on the loop's clock."""
         self._leases = leases
         self._next_send = 0.0
+        """When the next renewal is due, on the loop's clock."""
         self._due_tick = 0
+        """Its key in `Leases._by_tick`."""
         self._asked_at: float | None = None
         """The time of the oldest renewal without a response: the server counts from then on, or from a later time."""
         self._responses: deque[LeaseKeepAliveResponse] = deque(maxlen=_RESPONSES_MAX)
@@ -98,6 +100,7 @@ class KeepAlive:
             wake(waiter)
 
     def _renewed(self, response: LeaseKeepAliveResponse, now: float) -> None:
+        """Record a successful renewal: move the expiry, schedule the next renewal, and wake the readers."""
         if self._asked_at is not None:
             self.ends_at = self._asked_at + response.TTL
             self._asked_at = None
@@ -121,7 +124,9 @@ class Leases:
         self._channel = channel
         self._first_timeout_s = first_timeout_s
         self._kept: dict[int, list[KeepAlive]] = {}
+        """The keep-alives by lease ID. Several callers may keep the same lease alive; each is a holder."""
         self._by_tick: dict[int, dict[KeepAlive, None]] = {}
+        """The keep-alives by the tick (time / _TICK_S) at which they are due. Each bucket is used as an ordered set."""
         self._task: Any = None
         self._stream: RpcStream | None = None
 
@@ -214,6 +219,7 @@ class Leases:
         return self._keep(lease_id, self._channel.loop.time() + self._first_timeout_s)
 
     def _keep(self, lease_id: int, ends_at: float) -> KeepAlive:
+        """Start to renew a lease, which counts as lost at `ends_at` unless a renewal succeeds before."""
         loop = self._channel.loop
         kept = KeepAlive(self, lease_id, ends_at)
         self._kept.setdefault(lease_id, []).append(kept)
@@ -234,6 +240,7 @@ class Leases:
                 del self._kept[kept.id]
 
     def _schedule(self, kept: KeepAlive) -> None:
+        """Move a keep-alive to the bucket of its next renewal or its expiry, whichever comes first."""
         self._unschedule(kept)
         kept._due_tick = int(min(kept._next_send, kept.ends_at) / _TICK_S)
         self._by_tick.setdefault(kept._due_tick, {})[kept] = None
@@ -262,6 +269,7 @@ class Leases:
     # ---- the shared stream
 
     async def _run(self) -> None:
+        """Keep the stream open and the ticker running for as long as any lease is kept alive."""
         ticker = self._channel.loop.create_task(self._tick())
         try:
             while self._kept:
@@ -320,6 +328,7 @@ class Leases:
                 self._renew_if_due(kept, now)
 
     def _renew_if_due(self, kept: KeepAlive, now: float) -> None:
+        """Renew the lease for all its holders if that is due and a stream is open. Then schedule it again."""
         if self._stream is None or kept._next_send > now:
             self._schedule(kept)
             return

@@ -77,10 +77,13 @@ class Link:
         self._random = random
         self._on_change = on_change
         self._changed: Any = None
+        """A future that is resolved, and replaced, whenever the state of a wire changes. `_serve` waits for it."""
         self._task: Any = None
         self._draining: list[Wire] = []
+        """Earlier connections that take no new calls, but still serve those that have begun."""
         self._secure = endpoint.secure if endpoint.secure is not None else tls is not None
         self._may_switch = either_mode and endpoint.secure is None and endpoint.is_loopback
+        """Whether the other mode, with or without TLS, may still be tried. The link switches at most once."""
 
     @property
     def usable(self) -> bool:
@@ -111,6 +114,7 @@ class Link:
                 disown()
 
     async def _run(self) -> None:
+        """Connect again and again: at once after a connection that was ready, otherwise after a growing backoff."""
         failures = 0
         while True:
             began = self._loop.time()
@@ -185,6 +189,7 @@ class Link:
                 task.cancel()
 
     async def _open_socket(self, host: str) -> Wire:
+        """Connect to the address `host`, or to the endpoint's Unix socket, and complete the TLS handshake if any."""
         endpoint = self.endpoint
         context = self._context() if self._secure else None
         scheme = "https" if self._secure else "http"
@@ -219,6 +224,7 @@ class Link:
             wire.fail(TimeoutError("the server did not complete the HTTP/2 handshake (no SETTINGS frame)"))
 
     def _on_wire_change(self, wire: Wire) -> None:
+        """Wake `_serve`, and call `on_change` if the wire is the current one."""
         changed, self._changed = self._changed, self._loop.create_future()
         wake(changed)
         if wire is self.wire:
@@ -249,6 +255,8 @@ class Link:
                 await self._changed
         finally:
             timer.cancel()
+            # Otherwise the task continues: to guard a draining connection, or to double its interval after too many
+            # pings.
             if keepalive_task is not None and connection.closed and not connection.pings_too_often:
                 keepalive_task.cancel()
         self.error = wire.error or ConnectionResetError("the server closed the connection")
@@ -281,6 +289,9 @@ class Link:
     async def _is_unresponsive(self, wire: Wire, seen: int, since: float) -> bool:
         """Whether the server fails to acknowledge a ping in time. The timeout is halved if another endpoint is
         ready.
+
+        `since` is the time of the ping, and `seen` is `bytes_received` at that time. Any further byte counts as a
+        response.
         """
         connection = wire.connection
         while connection.bytes_received == seen and not connection.closed:
@@ -309,6 +320,7 @@ async def _store_outcome(outcome: Any, work: Callable[[], Coroutine[Any, Any, An
 
 
 def _settle(outcome: Any, value: Wire | None, error: Exception | None) -> None:
+    """Resolve a future with a value or an error, unless it is already resolved."""
     if outcome.done():
         return
     if error is not None:

@@ -10,6 +10,8 @@ session's first key, and wait in the same queue.
 A borrowed session is one whose lease is renewed elsewhere, as in the server's lock service. With it, errors are raised
 instead of retried, and the expiry of the lease is noticed only by the deletion of the key.
 
+An error is *passing* (`is_passing`) if a later attempt may succeed. A write that ends with one may still be applied.
+
 Source: etcd client/v3/concurrency key.go, mutex.go, election.go.
 """
 
@@ -97,6 +99,7 @@ class QueueEntry:
             except RequestError as error:
                 was_never_sent = isinstance(error, CallTimeoutError) and not error.was_sent
                 if not is_passing(error) or was_never_sent:
+                    # This request cannot be applied later.
                     self._in_flight -= 1
                 session.check()
                 if session.is_borrowed or not is_passing(error) or isinstance(error, CallTimeoutError):
@@ -195,6 +198,8 @@ class QueueEntry:
             self._deletion_watch = self._session.client.loop.call_later(_WATCHED_AFTER_S, self._watch)
 
     def _watch(self) -> None:
+        """Start the task that sets `is_gone` when the key is deleted."""
+
         async def watch() -> None:
             await _wait_for_deletion(self._session.client, self.key, self.header.revision)
             self.is_gone = True
@@ -222,6 +227,7 @@ class QueueEntry:
             await _wait_for_first(loop, waits)
 
     async def _until_woken(self) -> None:
+        """Wait until the key is found to be deleted, or `leave` is called."""
         if self.is_gone or self._has_left:
             return
         waiter = self._session.client.loop.create_future()
@@ -252,6 +258,7 @@ class QueueEntry:
             return await self._delete(None)
         if session.expired:
             return False
+        # A request of `join` that is still in flight could create the key again, which would block the queue.
         is_deleted_for_good = has_existed = False
         try:
             has_existed = await self._delete(session.release_timeout_s if within_s is None else within_s)
@@ -273,9 +280,11 @@ class QueueEntry:
             pass
 
     async def _delete(self, timeout: float | None) -> bool:
+        """Delete the key once, and return whether it existed."""
         response = await self._session.client.kv.delete(self.key, timeout=timeout)
         self.header = response.header
         if response.deleted and not self.revision:
+            # `join` never got a response, so one of the requests in flight has created the key.
             self._in_flight -= 1
         return response.deleted > 0
 
@@ -290,6 +299,7 @@ class QueueEntry:
                     return
                 await sleep(client.loop, _PAUSE_S)
                 continue
+            # Each deletion accounts for one late request to create the key. While others are left, wait for the next.
             self._in_flight -= response.deleted
             if self._in_flight <= 0:
                 return
@@ -319,6 +329,7 @@ def _has_entry_name(prefix: bytes, key: bytes) -> bool:
 
 
 def _is_own_key(prefix: bytes, kv: KeyValue) -> bool:
+    """Whether a key has a lease and is directly below the prefix."""
     return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
 
 
@@ -349,6 +360,7 @@ async def _skip_others(client: Client, request: RangeRequest, timeout: float | N
 
 async def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
     """Wait until a key that existed at `revision` is deleted."""
+    # If a watch ends without an event, the deletion may have been missed. So read the key before watching again.
     while not await _wait_for_event(client, key, revision, WatchCreateRequest.NOPUT):
         try:
             response = await client.kv.get(key, keys_only=True, timeout=_FOREVER)
@@ -367,7 +379,10 @@ async def _wait_for_creation(client: Client, key: bytes, revision: int) -> None:
 
 
 async def _wait_for_event(client: Client, key: bytes, revision: int, unwanted: int) -> bool:
-    """Wait for an event after `revision`; False if events may have been missed."""
+    """Wait for an event after `revision`; False if events may have been missed.
+
+    `unwanted` is the watch filter for the other kind of event: NOPUT or NODELETE.
+    """
     watcher = client.watch.watch(key, revision=revision + 1, filters=[unwanted])
     try:
         async for update in watcher:

@@ -148,6 +148,7 @@ class Task(Future):
             # Otherwise the next step is already due, and will throw.
 
     def _step(self, _ended: object = None) -> None:
+        """Run the coroutine up to its next await, and continue when the future that it awaits is done."""
         self._waits_for = None
         try:
             if self._cancelled:
@@ -165,6 +166,8 @@ class Task(Future):
 
 
 class _Timer:
+    """A scheduled callback, which is None once it is cancelled. `order` breaks ties between equal times."""
+
     __slots__ = ("args", "callback", "order", "when")
 
     def __init__(self, when: float, order: int, callback: Callable[..., Any], args: tuple[Any, ...]) -> None:
@@ -199,8 +202,8 @@ class SmallLoop:
     """Callbacks, timers, sockets and coroutines for one command."""
 
     def __init__(self) -> None:
-        self._ready: deque[_Timer] = deque()
-        self._timers: list[_Timer] = []
+        self._ready: deque[_Timer] = deque()  # the callbacks of the next iteration
+        self._timers: list[_Timer] = []  # a heap, the earliest first
         self._purge_at = _TIMERS_PURGED_MIN
         self._order = 0
         self._poll = make_poll()
@@ -208,6 +211,7 @@ class SmallLoop:
         self._sleeps = False
         """The loop is waiting, or about to: see `ThreadLoop`."""
         self.before_wait: Callable[[], None] | None = None
+        """If set, it is called each time before the loop waits."""
         self._sockets: list[socket.socket] = []
         # The loop has no `close`: connections that are still open end with the last reference to it.
         weakref.finalize(self, _close_all, self._sockets).atexit = False
@@ -266,6 +270,7 @@ class SmallLoop:
             return value
 
     def _run_once(self) -> None:
+        """Run one iteration: wait if no callback is ready, then run those that are ready now."""
         ready = self._ready
         if not ready:
             self._wait()
@@ -287,6 +292,7 @@ class SmallLoop:
         self._collect(timeout_ms)
 
     def _take_due(self) -> None:
+        """Move the timers that are due to `_ready`."""
         now, timers = monotonic(), self._timers
         while timers and timers[0].when <= now:
             timer = heapq.heappop(timers)
@@ -384,6 +390,7 @@ class SmallLoop:
         ssl: SSLContext | None,
         server_hostname: str | None,
     ) -> tuple[SmallTransport, Any]:
+        """Connect a socket, add TLS if `ssl` is given, and attach a new protocol. A failure closes the socket."""
         self.own(sock)
         try:
             sock.setblocking(False)
@@ -410,6 +417,10 @@ class SmallLoop:
     async def _start_tls_layer(
         self, sock: socket.socket, protocol_factory: Callable[[], Any], context: SSLContext, server_hostname: str | None
     ) -> tuple[SmallTransport, Any]:
+        """Run TLS in a `TlsLayer` between the transport and the protocol.
+
+        It is used for sockets of gevent and eventlet.
+        """
         from balsad.client.tls_layer import TlsLayer
 
         handshake = Future(self)
@@ -430,6 +441,7 @@ class SmallLoop:
         return transport, protocol
 
     async def _handshake(self, sock: socket.socket, context: SSLContext, server_hostname: str | None) -> SSLSocket:
+        """Wrap a connected socket in TLS, and complete the handshake without blocking the loop."""
         from ssl import SSLWantReadError, SSLWantWriteError
 
         secure = context.wrap_socket(sock, server_hostname=server_hostname, do_handshake_on_connect=False)
@@ -499,6 +511,10 @@ class SmallTransport:
         self._lose(None)
 
     def _flush(self) -> None:
+        """Send the buffered bytes, and wait for the socket if it is full.
+
+        Once all are sent, complete a pending `close`.
+        """
         while self._out and not self._lost:
             try:
                 del self._out[: self._sock.send(self._out)]
@@ -542,6 +558,7 @@ class SmallTransport:
         self._sock.close()
 
     def _lose(self, error: Exception | None) -> None:
+        """Close the socket and schedule the protocol's `connection_lost`, at most once."""
         if not self._lost:
             self._lost = True
             self._loop.watch(self._sock.fileno(), None)

@@ -16,7 +16,12 @@ _BLOCK_BYTES: Final = 512 << 10
 
 
 class Wire:
-    """A connected socket and its HTTP/2 connection."""
+    """A connected socket and its HTTP/2 connection.
+
+    It implements `asyncio.Protocol`: the event loop calls `connection_made`, `data_received`, `eof_received`,
+    `pause_writing`, `resume_writing` and `connection_lost`. It calls `on_change` when the connection becomes ready,
+    begins to drain, or is lost.
+    """
 
     __slots__ = (
         "_is_closing",
@@ -43,6 +48,7 @@ class Wire:
         """Whether the queued bytes will be written before the loop waits again."""
         self._on_change = on_change
         self._ping_timer: Handle | None = None
+        """The timer of a delayed ping acknowledgement; see `ClientConnection.ping_waits`."""
         self._is_closing = False
         self._silent_at = -1  # `connection.bytes_received` at the last call of `doubt`
         connection.loop = loop
@@ -65,6 +71,7 @@ class Wire:
         self.flush()
 
     def data_received(self, data: bytes) -> None:
+        """Process received bytes, resume the tasks whose replies have ended, and write what that has produced."""
         connection = self.connection
         try:
             connection.receive(data)
@@ -83,6 +90,7 @@ class Wire:
             self._follow_state()
 
     def _follow_state(self) -> None:
+        """Close a draining connection after its last call, and report a change of state."""
         connection = self.connection
         if connection.draining and not connection.active:
             self._close_transport()
@@ -107,6 +115,7 @@ class Wire:
                 self._resume_later()
 
     def _resume_later(self) -> None:
+        """Resume the tasks whose replies have ended from the event loop, because the caller may itself be a task."""
         ended = self.connection.ended
         while ended:
             self.loop.call_soon(ended.popleft().resume)
@@ -152,6 +161,7 @@ class Wire:
         self._lose()
 
     def close(self) -> None:
+        """Send GOAWAY and close the socket. Calls in progress end as cancelled."""
         self.connection.close()
         self._resume_later()
         self.flush()
@@ -164,6 +174,7 @@ class Wire:
             transport.abort()
 
     def _lose(self) -> None:
+        """End all calls after the socket has gone, and report the change."""
         self.connection.lost("transport is closing")
         self._resume_later()
         self._on_change(self)

@@ -48,9 +48,12 @@ class Call:
         self.handler = handler
         self.answer: bytes | None = None
         self.status: Status | None = None
+        # `buffer` has an incomplete received message. `queue` has unsent pieces, each with its end-of-stream flag.
         # Most calls need neither: their messages arrive whole and are sent at once.
         self.buffer: bytearray | None = None
         self.queue: deque[tuple[bytes, bool]] | None = None
+        # For flow control, `send_window` is the number of bytes that may still be sent. `to_credit` counts the received
+        # bytes that no window update has covered yet.
         self.send_window = window
         self.to_credit = 0
         self.paused = False

@@ -11,6 +11,11 @@ parked watcher, resumes without a gap and without seeing anything twice.
 A watcher whose queue is full is parked: its watch is canceled on the server, and
 created again from the next revision once the queue has been read.
 
+The *history check* (`continuity.py`) runs when a watch is created, and ends a watch that would resume on a restored or
+different cluster. A watch without a `Continuity` skips it.
+
+`WatchState` and `WatchStream` work as a pair, and use each other's private members.
+
 Source: etcd client/v3 watch.go.
 """
 
@@ -77,6 +82,7 @@ class WatchState:
         self._stream = stream
         self._request = request
         self._next_revision = request.start_revision
+        """The first revision that has not been received. It is 0 for "from now on" until the server has responded."""
         self._responses: deque[tuple[WatchResponse, int]] = deque()  # unread, each with its size
         self._bytes = 0
         self._waiter: Any = None  # the future on which `next` waits
@@ -84,6 +90,7 @@ class WatchState:
         self._ended = False
         self._parked = False
         self._fragments: list[Event] = []
+        """The events of a response that the server has split, until its last fragment arrives."""
 
     def cancel(self) -> None:
         """Cancel the watch; a reader's iteration ends."""
@@ -165,11 +172,13 @@ class WatchState:
         wake(waiter)
 
     def _created(self, watch_id: int) -> None:
+        """Record the server's watch ID, and wake `wait_created`."""
         self.id = watch_id
         creation, self._creation = self._creation, None
         wake(creation)
 
     def _end(self) -> None:
+        """Mark the watch as ended, and wake its waiters. Queued responses can still be read."""
         self._ended = True
         self._created(_NO_ID)
         self._wake()
@@ -198,6 +207,7 @@ class WatchState:
             if self._continuity is not None:
                 self._continuity.record_events(events)
         elif response.header.revision >= self._next_revision:
+            # This is a progress notification: no event is missing up to its revision.
             self._next_revision = response.header.revision + 1
             if self._continuity is not None:
                 self._continuity.record_header(response.header)
@@ -270,6 +280,7 @@ class WatchStream:
         return [*self._watchers.values(), *asked, *self._queued]
 
     def _ask(self, watcher: WatchState) -> None:
+        """Queue a watcher to be created on the server, and open the stream if necessary."""
         self._queued.append(watcher)
         if self._call is None:
             self._start()
@@ -307,11 +318,16 @@ class WatchStream:
         # A requested watch stays until its response arrives, so that responses keep their order.
 
     def _cancel_id(self, watch_id: int) -> None:
+        """Ask the server to cancel a watch, unless that request was already sent."""
         if watch_id not in self._canceling and self._call is not None:
             self._canceling.add(watch_id)
             self._call.send(WatchRequest(cancel_request=WatchCancelRequest(watch_id=watch_id)))
 
     async def _run(self) -> None:
+        """Serve one stream after another while there are watches.
+
+        An error that a new stream cannot fix ends them all.
+        """
         try:
             while self._all() or self._progress_due:
                 try:
@@ -345,6 +361,9 @@ class WatchStream:
         """Whether the token caused the error: it expired while the stream was open, or predates a change of users.
 
         Older members report this as a permission error, too.
+
+        Each call counts as a login. Resetting `token_at` makes the next stream fetch a token even if the last one is
+        recent.
         """
         if self._channel.authenticate is None or self._logins > _LOGINS_MAX:
             return False
@@ -400,6 +419,7 @@ class WatchStream:
             watcher._continuity.record_header(header)
 
     def _on_response(self, response: WatchResponse, size: int) -> None:
+        """Pass a response to its watcher, or a progress notification to all. A watch without a watcher is canceled."""
         if response.created:
             self._on_created(response)
             return
@@ -420,6 +440,7 @@ class WatchStream:
             self._cancel_id(response.watch_id)
 
     def _deliver(self, watcher: WatchState, response: WatchResponse, size: int) -> None:
+        """Queue a response for a watcher, and park the watcher if its queue is then full."""
         if not watcher._enqueue(response, size):
             self._cancel_id(watcher.id)
             self._watchers.pop(watcher.id, None)
@@ -427,6 +448,7 @@ class WatchStream:
             watcher._parked = True
 
     def _on_created(self, response: WatchResponse) -> None:
+        """Handle the response to the pending create request, then send the next request."""
         watcher, self._asked = self._asked, None
         if watcher is not None:
             is_refused = response.watch_id == _NO_ID or (response.canceled and response.cancel_reason)
@@ -451,6 +473,7 @@ class WatchStream:
         self._send_next()
 
     def _on_canceled(self, watcher: WatchState, response: WatchResponse) -> None:
+        """End a watch that the server has canceled, with the error for its compaction or its reason, if it has one."""
         if response.compact_revision:
             # etcd keeps the watcher until it is canceled, and meanwhile ignores the stream's progress requests.
             self._cancel_id(response.watch_id)
