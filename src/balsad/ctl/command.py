@@ -20,7 +20,9 @@ from balsad.ctl.go_text import back_quote
 _SUGGESTION_DISTANCE: Final = 2
 
 Runner = Callable[["Command", Console, list[str]], None]
+"""Runs a command with its positional arguments."""
 Usage = Callable[["Command", Console, bool], None]
+"""Prints a command's help: to standard error if the last argument is true."""
 
 
 class Command:
@@ -31,6 +33,9 @@ class Command:
 
     A hidden command is left out of help. An extra command, one that etcd 3.5 does not have, is listed separately and
     must be named in full, so that it never makes a prefix that scripts use ambiguous.
+
+    `use` is the name followed by a summary of the arguments. `short` and `long` are the descriptions in help.
+    `persistent_flags` also apply to all subcommands. `deprecated` is the advice that is printed when the command runs.
     """
 
     def __init__(

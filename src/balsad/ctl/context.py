@@ -3,6 +3,8 @@
 Flags that were not given are taken from ETCDCTL_* as soon as a client is
 needed, not before: `etcdctl version` uses none of them.
 
+The *layout* is the etcd release whose output format is printed; see layouts.py.
+
 Source: etcd etcdctl/ctlv3/command/global.go, pkg/flags/flag.go.
 """
 
@@ -129,8 +131,10 @@ class Context:
         self._deadline = self.loop.time() + self.flags.seconds("command-timeout")
 
     def extend_timeout(self, seconds: float) -> None:
-        """Exclude the time that the user spent typing: a write with no time left would be sent, but reported as
-        failed."""
+        """Postpone the deadline by the time that the user spent typing.
+
+        Otherwise a write with no time left would be sent, but reported as failed.
+        """
         if self._deadline is not None:
             self._deadline += seconds
 
@@ -173,6 +177,7 @@ class Context:
         return settings
 
     def set_user(self, settings: ClientSettings) -> None:
+        """Set the token of --auth-jwt-token, or else the user and password."""
         settings.token = self.flags.text("auth-jwt-token")
         if not settings.token:
             settings.user, settings.password = self.user_and_password()
@@ -183,7 +188,10 @@ class Context:
         settings.keepalive_timeout_s = self.flags.seconds("keepalive-timeout")
 
     def connect(self, settings: ClientSettings, *, either_mode: bool = True) -> Client:
-        """A client of these settings; a refused user or an unreachable server ends the command."""
+        """A client of these settings; a refused user or an unreachable server ends the command.
+
+        With `either_mode`, a loopback endpoint without a scheme is tried both with and without TLS.
+        """
         if not settings.endpoints:
             raise Failure(EXIT_BAD_CONNECTION, "etcdclient: no available endpoints")
         client = self.make_client(settings, either_mode=either_mode)
@@ -217,6 +225,7 @@ class Context:
         return client
 
     def _on_failure(self, attempt: int, status: Status, endpoint: str) -> None:
+        """Log a failed attempt of a call, as etcdctl does."""
         from balsad.client.errors import RpcError
         from balsad.ctl.logs import log_failure
 
@@ -247,6 +256,7 @@ class Context:
             settings.tls = make_tls("", "", "", insecure_skip_verify=self.flags.on("insecure-skip-tls-verify"))
 
     def check_file_flags(self) -> None:
+        """Raise Failure if --cert, --key or --cacert was given with an empty value."""
         for name in ("cert", "key", "cacert"):
             if self.flags.flags[name].changed and not self.flags.text(name):
                 raise Failure(EXIT_BAD_ARGS, f"empty string is passed to --{name} option")
@@ -314,6 +324,7 @@ class Context:
 
 def read_environment(flags: FlagSet, console: Console) -> None:
     """Set flags from the environment. Raises Exit when a variable conflicts with a flag."""
+    # `used` has the variables that have set a flag, and `given` those whose flag is on the command line.
     used: set[str] = set()
     given: set[str] = set()
     for flag in flags.in_order():

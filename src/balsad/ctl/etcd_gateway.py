@@ -34,6 +34,7 @@ def main(arguments: Sequence[str]) -> None:
 
 
 def _start(command: Command, console: Console, arguments: Sequence[str]) -> None:
+    """Determine the endpoints, check them and the listen address, and run the proxy."""
     logs.set_up(epoch_times=True)
     _log.info("Running: ", extra={"args": list(arguments)})
     flags = command.merged_flags
@@ -70,11 +71,13 @@ def _refuse_loop(console: Console, remotes: list[Remote], host: str, port: str, 
 
 
 def _fail(console: Console, text: str, *, end: str = "\n") -> NoReturn:
+    """Print an error on standard output, and end the command."""
     console.write(f"{text}{end}".encode("utf-8", "surrogateescape"))
     raise Exit(EXIT_ERROR)
 
 
 async def _serve(console: Console, remotes: list[Remote], host: str, port: str, retry_s: float) -> None:
+    """Listen, notify systemd, and proxy clients until the process ends."""
     from balsad.ctl.tcp_proxy import CHUNK_BYTES, Remotes, TcpProxy
     from balsad.server.config.urls import listen_port
     from balsad.server.env.systemd import notify
@@ -116,6 +119,7 @@ def _addresses(host: str) -> set[str] | None:
 
 
 def _named(endpoints: list[str], console: Console) -> list[Remote]:
+    """Parse the endpoints of --endpoints, without their schemes. An invalid one ends the command."""
     from balsad.ctl.tcp_proxy import Remote
 
     remotes = []

@@ -118,7 +118,7 @@ def _fail(console: Console, text: str) -> NoReturn:
 
 
 def _settings(flags: FlagSet, console: Console) -> Settings:
-    """Raises: StartError."""
+    """Build the proxy's settings from the flags, with its TLS contexts and endpoints. Raises: StartError."""
     from balsad.server.proxy.settings import Settings
 
     client_tls, scrape_tls = _client_tls(flags)

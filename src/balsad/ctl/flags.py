@@ -55,6 +55,7 @@ class Flag:
         self.usage = usage
         self.shorthand = shorthand
         self.changed = False
+        """Whether the flag was set, on the command line or from the environment."""
         self.required = False
         self.extra = extra
         self._default = default
@@ -176,6 +177,7 @@ class FlagSet:
     # ---- typed values
 
     def on(self, name: str) -> bool:
+        """Return the value of a boolean flag."""
         value = self.flags[name].value
         assert isinstance(value, bool)
         return value
@@ -219,6 +221,7 @@ class FlagSet:
                 self.args.append(arg)
 
     def _parse_long(self, arg: str, rest: list[str]) -> None:
+        """Set the flag in `arg`. If its value is the next argument, remove that from `rest`."""
         name = arg[2:]
         if name[0] in "-=":
             raise FlagError(f"bad flag syntax: {arg}")
@@ -256,6 +259,7 @@ class FlagSet:
 
 
 def _quote_rune(char: str) -> str:
+    """Put a character in single quotes, as Go's %q does."""
     inner = quote_go(char)[1:-1]
     return "'" + {'\\"': '"', "'": "\\'"}.get(inner, inner) + "'"
 

@@ -41,6 +41,8 @@ class Remote:
 
 
 class Remotes:
+    """The endpoints, and the rule that selects one. `dice` is the source of random numbers."""
+
     def __init__(self, remotes: list[Remote], dice: random.Random) -> None:
         self.all: Final = remotes
         self._dice = dice
@@ -100,6 +102,7 @@ class TcpProxy:
                 await back
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
+        """Connect to an active endpoint, and deactivate each one that fails. Returns None if none is left."""
         while (remote := self._remotes.pick()) is not None:
             try:
                 return await asyncio.open_connection(remote.host, remote.port, limit=CHUNK_BYTES)
@@ -109,6 +112,7 @@ class TcpProxy:
         return None
 
     async def _retry(self) -> None:
+        """Probe the inactive endpoints once in each interval, forever."""
         while True:
             await asyncio.sleep(self._retry_s)
             for remote in self._remotes.all:
@@ -128,6 +132,7 @@ class TcpProxy:
         _log.info("activated", extra={"address": remote.address})
 
     def _fields(self, remote: Remote, error: OSError) -> dict[str, object]:
+        """Return the log fields of a failed connection, with Go's error text."""
         reason = reason_of(error)
         if isinstance(error, ConnectionRefusedError):
             reason = "connect: connection refused"

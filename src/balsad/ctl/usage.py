@@ -1,6 +1,8 @@
 """Help texts: etcdctl's own layout, and cobra's for etcdutl.
 
 Each is that of etcd 3.5, followed by a section for the commands and flags that 3.5 does not have.
+
+Those commands and flags are marked as `extra`.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ def etcdctl_usage(command: Command, console: Console, is_error: bool) -> None:
 
 
 def _beyond(command: Command) -> list[str]:
+    """Return the sections for extra commands and flags, in etcdctl's layout."""
     out = []
     extra = [
         f"\t{_name_below(child, command)}\t{child.short}"
@@ -62,6 +65,7 @@ def _name_below_root(command: Command) -> str:
 
 
 def _name_below(command: Command, above: Command) -> str:
+    """Return a command's path without `above` and its ancestors: `member add` below the root."""
     names = [command.name]
     while command.parent is not None and command.parent is not above:
         command = command.parent
@@ -70,6 +74,7 @@ def _name_below(command: Command, above: Command) -> str:
 
 
 def _all_below(command: Command) -> list[Command]:
+    """Return all descendants that are not hidden, depth first and sorted by name."""
     descendants: list[Command] = []
     for below in command.sorted_commands:
         if not below.hidden:
@@ -92,6 +97,7 @@ def _etcdctl_flags(flags: FlagSet, *, extra: bool = False) -> list[str]:
 
 
 def _listed(flags: FlagSet, *, extra: bool = False) -> list[Flag]:
+    """Return the flags of etcd 3.5, sorted by name; with `extra`, the other flags instead."""
     return [flag for flag in flags.in_order() if flag.extra == extra]
 
 

@@ -58,7 +58,11 @@ class Results:
 
 
 class Load:
-    """Clients that put random keys under a prefix."""
+    """Clients that put random keys under a prefix.
+
+    `run` generates the keys and puts them into a queue. One worker for each client takes them from there and writes
+    them.
+    """
 
     def __init__(
         self, loop: SmallLoop, clients: list[Client], prefix: bytes, *, key_size: int, value_size: int
@@ -83,6 +87,8 @@ class Load:
             elapsed = self._loop.time() - began
             if seconds and elapsed >= seconds:
                 break
+            # `due` is the number of keys that should have been sent by now. The queue holds at most one key for each
+            # worker.
             due = int(elapsed * rate) + 1 if rate else count
             while sent < due and len(self._queue) < len(self._clients):
                 self._offer(os.urandom(8) + self._padding[8:])
@@ -100,11 +106,13 @@ class Load:
         self.results.seconds = self._loop.time() - began
 
     def _offer(self, key: bytes) -> None:
+        """Queue a key, and wake an idle worker."""
         self._queue.append(self._prefix + key)
         if self._idle:
             self._idle.popleft().set_result(None)
 
     async def _work(self, client: Client, bar: Bar | None) -> None:
+        """Write queued keys with one client, and record each latency or error, until the run has ended."""
         from balsad.errors import RequestError
 
         while True:
@@ -158,6 +166,7 @@ class Bar:
             self._console.flush()
 
     def _new_line(self, value: int, elapsed: float) -> str:
+        """Format the bar as etcdctl 3.6 and later do."""
         left = f"{value} / {self._total} ["
         speed = round(value / elapsed) if value and elapsed > 1 else "?"
         right = f"] {value / self._total * 100:.2f}% {speed} p/s"
@@ -168,6 +177,7 @@ class Bar:
         return left + arrow.ljust(width, "_") + right
 
     def _old_line(self, value: int, elapsed: float, *, last: bool) -> str:
+        """Format the bar as etcdctl 3.5 does. It ends with the estimated remaining time, or at last with the total."""
         left = f" {value} / {self._total} "
         share = value / self._total
         right = f" {share * 100:6.2f}%"
@@ -191,7 +201,10 @@ def connected_clients(context: Context, count: int) -> list[Client]:
 
 
 def check_empty(context: Context, client: Client, prefix: bytes, text: str) -> None:
-    """Refuse to write below a prefix that already has keys."""
+    """Refuse to write below a prefix that already has keys.
+
+    `text` is the error message. Its first PREFIX is replaced by the quoted prefix, any other by the plain one.
+    """
     response = context.call(client.kv.get(prefix, prefix=True, limit=1))
     if response.kvs:
         name = context.flags.text("prefix")

@@ -53,6 +53,8 @@ def _change(context: Context, ask: Callable[[float], Coroutine[Any, Any, T]]) ->
 
     For its first seconds a healthy cluster refuses it like an unhealthy one: members count as connected once they have
     been so for 5 s.
+
+    `ask` sends the request, with the timeout in seconds that it is given.
     """
     from balsad.errors import UnhealthyError
 

@@ -109,6 +109,7 @@ def parse_request(console: Console, line: str) -> Operation:
         module = {"put": put, "get": get, "del": delete}[command.name]
         operations.append(module.request_of(command.merged_flags, args))
 
+    # The line is parsed like a command line of etcdctl, but `take` builds the request instead of sending it.
     root = Command("", commands=make_commands("put", "get", "del"))
     status = execute(root, console, words, cobra_usage, take, silent=True)
     if status != EXIT_OK or not operations:
@@ -161,6 +162,7 @@ class _Scan:
         self.found = 0
 
     def compare_parts(self) -> tuple[str, str, str]:
+        """Return the key, the operator and the value; those that were not found are empty. It sets `found`."""
         parts = ["", "", ""]
         try:
             parts[0] = self._quoted()
@@ -187,6 +189,7 @@ class _Scan:
         raise ValueError("the input does not match")
 
     def _blank(self) -> None:
+        """Consume the whitespace between two parts. Raises ValueError if another character comes next."""
         if self._text and self._text[0] not in SPACES:
             self._stop()
         self._text = self._text.lstrip(SPACES)
@@ -199,6 +202,7 @@ class _Scan:
         return word
 
     def _quoted(self) -> str:
+        """Consume a Go string in double quotes or backquotes, and return its value. Raises ValueError."""
         text = self._text = self._text.lstrip(SPACES)
         match = re.match(r'"(?:[^"\\]|\\.)*"|`[^`]*`', text, re.DOTALL)
         if match is None:

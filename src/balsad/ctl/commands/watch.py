@@ -56,7 +56,11 @@ def run(context: Context, args: list[str]) -> None:
 def _split_command(
     os_args: list[str], args: list[str], env_key: str, env_range_end: str
 ) -> tuple[list[str], list[str]]:
-    """Split the arguments into those of the watch and the command to run for each event. Raises FlagError."""
+    """Split the arguments into those of the watch and the command to run for each event. Raises FlagError.
+
+    `args` are the positional arguments, from which the flag parser has removed the `--`. Its position is therefore
+    taken from `os_args`, the whole command line.
+    """
     raw = os_args[os_args.index("watch") + 1 :] if "watch" in os_args else list(os_args)
     separator = raw.index("--") if "--" in raw else -1
     if separator < 0:
@@ -119,6 +123,7 @@ async def _print(context: Context, watcher: Watcher, command: list[str]) -> None
 
 
 async def _run_for(context: Context, command: list[str], response: WatchResponse, event: Event) -> None:
+    """Run the command with one event in its environment. If it fails, etcdctl ends."""
     env = dict(
         os.environ,
         ETCD_WATCH_REVISION=str(response.header.revision),
@@ -157,6 +162,7 @@ async def _interactive(context: Context, client: Client, env_key: str, env_range
 def _begin_watch(
     context: Context, client: Client, line: str, words: list[str], env_key: str, env_range_end: str
 ) -> None:
+    """Start the watch of one interactive line, and a task that prints its events. `words` follow the word `watch`."""
     if not words and not env_key:
         context.console.error(f"Invalid command {line} (command type or key is not provided)")
         return

@@ -20,6 +20,11 @@ _PERMISSIONS = {m.Permission.READ: "READ", m.Permission.WRITE: "WRITE", m.Permis
 
 
 class FieldsPrinter(Printer):
+    """The `Printer` for `-w fields`. Each public method prints one kind of response.
+
+    `layout.minor` selects the etcdctl release whose output is reproduced: 6 means 3.6.
+    """
+
     name: ClassVar[str] = "fields"
 
     def _line(self, name: str, value: object) -> None:

@@ -58,6 +58,7 @@ def json_message(message: Message) -> str:
 
 
 def _scalar(kind: int, value: object) -> str:
+    """Return the JSON of one value of a field of this kind, which may also be a message."""
     if kind == MESSAGE:
         assert isinstance(value, Message)
         return json_message(value)
@@ -82,6 +83,11 @@ _Membership = (
 
 
 class JsonPrinter(Printer):
+    """The `Printer` for `-w json`. `response` prints every kind of response that has no method of its own.
+
+    `layout.minor` selects the etcdctl release whose output is reproduced: 6 means 3.6.
+    """
+
     name: ClassVar[str] = "json"
 
     def response(self, response: Message) -> None:
@@ -136,6 +142,7 @@ class JsonPrinter(Printer):
         self._header_with(response.header, f'"leases":[{listed}]')
 
     def member_list(self, response: m.MemberListResponse) -> None:
+        """Print the members. With --hex, etcdctl before 3.7 has a special format, which is built here."""
         if not self.is_hex or self.layout.minor >= 7:
             self.response(response)
             return

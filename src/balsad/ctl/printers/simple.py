@@ -23,6 +23,11 @@ def alarm_type(alarm: int) -> str:
 
 
 class SimplePrinter(RowsPrinter):
+    """The `Printer` for the default format. Its base class passes tabular responses to `rows`.
+
+    `layout.minor` selects the etcdctl release whose output is reproduced: 6 means 3.6.
+    """
+
     name: ClassVar[str] = "simple"
 
     def _kv(self, kv: m.KeyValue) -> None:
@@ -136,6 +141,7 @@ class SimplePrinter(RowsPrinter):
                     self._permission(permission.key, permission.range_end)
 
     def _permission(self, key: bytes, range_end: bytes) -> None:
+        """Print the key or range of a permission, and its prefix if the range is one."""
         line = b"\t" + key
         if range_end:
             line = b"\t[" + key + (b", <open ended>" if range_end == OPEN_END else b", " + range_end + b")")

@@ -26,7 +26,11 @@ _END: Final = "   "
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """`run` is `module:function` below balsad.ctl.v2, asked for only when it is needed."""
+    """A command, or a group of `commands`.
+
+    `run` is `module:function` below balsad.ctl.v2, which is imported only when it is needed. The other texts are for
+    help: `usage` is the summary, `arguments` ends the usage line, and `usage_text` replaces that whole line.
+    """
 
     name: str
     usage: str
@@ -90,6 +94,7 @@ class _Level:
         self._flags = flags
 
     def parse(self, words: list[str]) -> Values:
+        """Parse this level's own flags, up to the name of a subcommand. After an error, print help and raise Exit."""
         values = Values(self._flags)
         try:
             values.parse(words)
@@ -123,6 +128,7 @@ class _Level:
         raise Exit(0)
 
     def parse_command(self, command: Command, words: list[str]) -> Values:
+        """Parse the flags of a command without subcommands, wherever they are. Raises Exit after help or an error."""
         flags = (*command.flags, HELP)
         values = Values(flags)
         try:
@@ -173,6 +179,7 @@ class _Level:
         self._console.print(f"{title}:\n   {text}" + ("" if last else "\n"))
 
     def _table(self, title: str, rows: list[tuple[str, str]], *, end: str | None = "") -> None:
+        """Print a section with two columns, followed by the line `end` unless that is None."""
         width = max(len(left) for left, _ in rows) + 2
         self._console.print(f"{title}:")
         for left, right in rows:

@@ -83,6 +83,7 @@ class Request:
     waits: bool = False
 
     def target(self, base_path: str) -> str:
+        """Return the escaped path and query, below the path of the endpoint's URL."""
         path = quote(clean_path(base_path + self.path), safe=_PATH_SAFE, errors="surrogateescape")
         query = urlencode(sorted(self.query.items()), errors="surrogateescape")
         return f"{path}?{query}" if query else path
@@ -108,7 +109,11 @@ def clean_path(path: str) -> str:
 
 
 class Endpoints:
-    """The endpoints of a cluster, asked one at a time. `say` prints the lines of --debug."""
+    """The endpoints of a cluster, asked one at a time. `say` prints the lines of --debug.
+
+    `_pinned` is the index in `urls` of the endpoint that is asked first. `header_timeout_s` limits each wait for a
+    response's headers; 0 means no limit.
+    """
 
     def __init__(
         self,
@@ -165,6 +170,7 @@ class Endpoints:
         raise ClusterError(errors)
 
     def _ask_one(self, url: str, request: Request, deadline: float | None) -> HttpResponse:
+        """Send a request to one endpoint, and follow its redirects."""
         target = ""
         for _ in range(_REDIRECTS_MAX + 1):
             status, headers, body = self._exchange(url, target, request, deadline)
@@ -182,6 +188,11 @@ class Endpoints:
     def _exchange(
         self, url: str, target: str, request: Request, deadline: float | None
     ) -> tuple[int, http.client.HTTPMessage, bytes]:
+        """Make one HTTP request on a new connection, and return the status, headers and body.
+
+        `target` is the path and query from a redirect, or empty for the request's own. Raises EndpointError with Go's
+        message, or DeadlineError.
+        """
         parts = urlsplit(url)
         target = target or request.target(parts.path)
         if self._say is not None:
@@ -207,6 +218,7 @@ class Endpoints:
                 connection.sock.settimeout(_left(url, deadline, None))
             return response.status, response.headers, response.read()
         except TimeoutError as error:
+            # This raises the specific error if one of our deadlines has caused the timeout.
             _left(url, deadline, header_deadline, over=True)
             raise EndpointError("i/o timeout", is_connection=True) from error
         except http.client.RemoteDisconnected as error:

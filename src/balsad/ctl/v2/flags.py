@@ -65,6 +65,7 @@ class Values:
         """Parse a command line. Raises UsageError."""
         line = split_line(words, {name: flag.kind == BOOL for name, flag in self._flags.items()}, self._check)
         self.args = line.words
+        # For each flag, by its first name, this has the names under which it was given.
         forms: dict[str, list[str]] = {}
         for name, value in line.flags:
             flag = self._flags[name]
@@ -84,6 +85,7 @@ class Values:
                 raise DoubledFlagError(f"Cannot use two forms of the same flag: {second} {key}")
 
     def _check(self, name: str, value: str) -> None:
+        """Raise an error if a value is invalid for the flag's kind."""
         parse = _PARSERS.get(self._flags[name].kind)
         if parse is not None:
             parse(value)

@@ -50,6 +50,7 @@ def read_response(response: HttpResponse) -> Response:
 
 
 def _send_to(session: Session, endpoints: Endpoints, request: Request) -> Response:
+    """Send a request and return its response. Any error ends the command."""
     try:
         return read_response(session.ask(endpoints, request))
     except V2ClientError as error:
@@ -69,7 +70,11 @@ def _put(
     prev_value: str = "",
     prev_index: int = 0,
 ) -> Request:
-    """Put a file, or without a value a directory."""
+    """Put a file, or without a value a directory.
+
+    The `prev_` arguments are conditions of the write. `prev_exist` is "true" if the key must exist, "false" if it must
+    not, and empty for no condition.
+    """
     query: dict[str, str] = {}
     form: dict[str, str] = {}
     if value is None:
@@ -110,6 +115,7 @@ def _value(session: Session) -> str:
 
 
 def _value_command(session: Session, *, prev_exist: str = "", prev_value: str = "", prev_index: int = 0) -> None:
+    """Write the key and value of the arguments under the conditions of `_put`, and print the response."""
     endpoints = session.connect()
     key = session.key()
     request = _put(session, key, _value(session), prev_exist=prev_exist, prev_value=prev_value, prev_index=prev_index)
@@ -126,6 +132,7 @@ def update(session: Session) -> None:
 
 
 def make(session: Session) -> None:
+    """Run `mk`: create a key that must not exist, or with --in-order a numbered key in a directory."""
     if not session.flags.on("in-order"):
         _value_command(session, prev_exist="false")
         return
@@ -213,6 +220,7 @@ def list_dir(session: Session) -> None:
 
 
 def _print_keys(session: Session, above: Node) -> None:
+    """Print the keys of all nodes below a directory, depth first."""
     with_slash = session.flags.on("p")
     waiting = list(reversed(above.get("nodes") or ()))
     while waiting:
@@ -222,6 +230,7 @@ def _print_keys(session: Session, above: Node) -> None:
 
 
 def print_response(session: Session, response: Response) -> None:
+    """Print a response in the format of --output."""
     node, prev_node, print_line = response.node, response.prev_node, session.console.print
     if session.output == "simple":
         if response.action == "delete":

@@ -1,5 +1,7 @@
 """Context of a v2 command: its flags, the environment, and the endpoints they name.
 
+To *sync* is to ask an endpoint for the members, and to use their client URLs from then on.
+
 Source: etcd etcdctl/ctlv2/command/util.go, error.go.
 """
 
@@ -90,12 +92,17 @@ class Session:
         return endpoints
 
     def connect_for_auth(self) -> Endpoints:
+        """Like `connect`, for the commands of users and roles. With --debug, they print the endpoints a second time."""
         endpoints = self.connect()
         if self.globals.on("debug"):
             self.console.error(f"Cluster-Endpoints: {', '.join(endpoints.urls)}")
         return endpoints
 
     def _sync(self, endpoints: Endpoints) -> None:
+        """Replace the endpoints with the members' client URLs.
+
+        End the command if there are none, or none is reached.
+        """
         from balsad.ctl.v2.members import list_members
 
         try:
@@ -144,6 +151,7 @@ class Session:
     # ---- flags and environment
 
     def _endpoint_texts(self) -> list[str]:
+        """Return the endpoints from DNS discovery, else from the first flag or variable set, else the defaults."""
         domain = self._discovery_domain()
         if domain:
             from balsad.ctl.discovery import find_endpoints
@@ -170,6 +178,7 @@ class Session:
 
     @property
     def server_name(self) -> str:
+        """The name that the servers' certificates must have: the discovery domain, or empty for their own hosts."""
         return "" if self._insecure_discovery() else self._discovery_domain()
 
     @property

@@ -130,6 +130,7 @@ def _commands(lines: Iterable[str]) -> tuple[Command, ...]:
 
 
 def _command(head: str, below: list[str]) -> Command:
+    """Parse a command from its first line and the lines below it. One without a function is a group."""
     use, usage, *function = columns(head)
     name, _, arguments = use.partition(" ")
     if not function:
@@ -150,6 +151,7 @@ def _flags(lines: Iterable[str]) -> tuple[Flag, ...]:
 
 
 def _flag(line: str) -> Flag:
+    """Parse a line such as `--output, -o string=simple  usage`. A flag without a type is boolean."""
     names, usage = columns(line)
     names, _, default = names.partition("=")
     words = names.replace(",", "").split()

@@ -41,6 +41,7 @@ def named(session: Session, what: str = "username") -> tuple[Endpoints, str]:
 
 
 def _user_json(name: str, password: str = "", change: tuple[str, list[str]] | None = None) -> str:
+    """Return the body of a request about a user. `change` is "grant" or "revoke", with the roles."""
     parts = [f'"user":{go_json.quote(name)}']
     if password:
         parts.append(f'"password":{go_json.quote(password)}')
@@ -116,6 +117,7 @@ def revoke(session: Session) -> None:
 
 
 def _switch(session: Session, method: str, message: str) -> None:
+    """Enable authentication with the method PUT, or disable it with DELETE, and print `message`."""
     if session.args:
         session.give_up("No arguments accepted")
     endpoints = session.connect_for_auth()
