@@ -198,6 +198,7 @@ class _Outcome:
         loop.set_exception_handler(self._on_loop_exception)
 
     def failed(self, error: BaseException) -> None:
+        """Record the member's first fatal error, which `wait` then raises."""
         if isinstance(error, OSError):
             error = StorageError(error.filename or self._data_dir, reason_of(error))
         if not self._failed.done():
@@ -283,6 +284,7 @@ class _Servers:
             listen(bound)
 
     def open_to_peers(self, member: Member, peers: MemberPeers, tls: PeerTls | None) -> None:
+        """Create the listener for other members. It accepts no connection until `serve_peers`."""
         self.peers = peer_server(
             peers.links,
             peers,
@@ -319,7 +321,10 @@ class _Servers:
         self.peers.close()
 
     async def drain(self, grace_s: float, before_end: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Accept no more clients, and give gRPC calls in progress `grace_s` seconds."""
+        """Accept no more clients, and give gRPC calls in progress `grace_s` seconds.
+
+        `before_end` is passed on to `RpcServer.drain`. A graceful shutdown uses it for `Member.hand_over`.
+        """
         for server in self._all:
             for listener in server.listeners:
                 listener.close()
@@ -487,6 +492,7 @@ def _share_descriptors() -> Shares:
 
 
 def _limits(config: ServerConfig, shares: Shares) -> Limits:
+    """Derive the limits of the client servers from the configuration and the share of file descriptors."""
     message_bytes_max = config.max_request_bytes + 512 * 1024
     # A smaller budget would close connections with a single request of the permitted size.
     budget = max(budgets_of(config).clients, 4 * message_bytes_max)
@@ -526,6 +532,7 @@ def serve_proxy(config: ServerConfig) -> int:
 
 
 async def _serve(config: ServerConfig) -> int:
+    """Run the member until it ends, and return the exit code. After a signal, end the process by that signal."""
     loop = asyncio.get_running_loop()
     running = asyncio.ensure_future(run(config, real_env()))
     caught: list[signal.Signals] = []
@@ -543,6 +550,7 @@ async def _serve(config: ServerConfig) -> int:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.remove_signal_handler(number)
         if os.getpid() == 1:
+            # The first process of a container cannot end itself by a signal.
             return 0
         # Let the parent process see the signal.
         signal.signal(caught[0], signal.SIG_DFL)

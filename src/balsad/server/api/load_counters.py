@@ -57,6 +57,7 @@ class LoadCounters:
         self._watches.access.for_admin(call, lambda: call.respond(bytes_field(1, self._report())))
 
     def _report(self) -> bytes:
+        """Return the counters as JSON, by prefix and by client, with a fresh sample of the watches."""
         watched, watching = LoadTable(), LoadTable()
         for call, key, count in self._watches.sample(_WATCH_SAMPLES):
             load = Load(watches=count)
@@ -74,7 +75,10 @@ def _rows(calls: LoadTable, watches: LoadTable) -> dict[str, tuple[float, ...]]:
 
 
 class _CallSampler:
-    """Adds a sample of one method's calls to the tables. Each sampled call stands for `_stride` calls."""
+    """Adds a sample of one method's calls to the tables. Each sampled call stands for `_stride` calls.
+
+    `_samples` counts the samples since the stride was set. `_started` is the method's call count at the last `adjust`.
+    """
 
     def __init__(self, method: Method, prefixes: LoadTable, clients: LoadTable) -> None:
         self._method, self._prefixes, self._clients = method, prefixes, clients
@@ -97,6 +101,7 @@ class _CallSampler:
         self._method.calls_to_skip = int(gap)
 
     def _count(self, connection: Http2Base, headers: Headers, request: bytes, size: int, read_at: float) -> None:
+        """Add a sampled call to both tables, unless it reads the probe key. It is the method's `on_sample`."""
         calls = 1
         if size < ALWAYS_SAMPLED_BYTES:
             calls = self._stride

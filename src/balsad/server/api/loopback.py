@@ -37,7 +37,11 @@ GATEWAY_CERTIFICATE: Final = b"balsad-client-certificate"
 
 
 class _End:
-    """One end of a pipe, as an asyncio transport. Data arrives at the other end in the next event-loop iteration."""
+    """One end of a pipe, as an asyncio transport. Data arrives at the other end in the next event-loop iteration.
+
+    `protocol` receives what the `other` end writes: it is a `Wire` at the client's end, and the server's connection at
+    the other. The server reads `is_loopback` and `is_inner` (see `Loopback`), and takes `address` for the client's.
+    """
 
     is_loopback = True
 
@@ -63,6 +67,7 @@ class _End:
         self.write(b"".join(pieces))
 
     def _deliver(self) -> None:
+        """Pass all that was written since the last delivery to the other end's protocol."""
         self._is_due = False
         data = b"".join(self._written)
         self._written.clear()
@@ -83,6 +88,7 @@ class _End:
             self._loop.call_soon(self._lose)
 
     def _lose(self) -> None:
+        """Report the closed connection to the protocol, and break the reference cycles."""
         protocol, self.protocol, self.other = self.protocol, None, None
         protocol.connection_lost(None)
 
@@ -149,6 +155,7 @@ class Loopback:
             wire.flush_soon()
 
     def _connect(self) -> Wire:
+        """Create a pipe, with a client connection at one end and the server at the other."""
         connection = ClientConnection(
             scheme="http", authority="localhost", user_agent=_USER_AGENT, stream_window=_STREAM_WINDOW
         )
@@ -176,7 +183,10 @@ def client_on(connection: Http2Base, headers: Headers) -> tuple[str, str]:
 
 
 def is_inner(call: Call) -> bool:
-    """Whether this server makes the call itself, for a lock, an election or its HTTP endpoints."""
+    """Whether this server makes the call itself, for a lock, an election or its HTTP endpoints.
+
+    This is wider than `Loopback`'s `is_inner`: it holds for every loopback call except those of the JSON gateway.
+    """
     return isinstance(call.connection.sink, _End) and call.peer_address != GATEWAY
 
 
@@ -192,6 +202,7 @@ def release_waiter(call: Call) -> None:
     call.release_if_small()
     end = call.connection.sink
     if isinstance(end, _End) and end.other is not None and not end.is_closing():
+        # Find the handler of the same stream at the client's end of the pipe. For the gateway, it has the HTTP ticket.
         caller = end.other.protocol.connection.stream_handler(call.stream_id)
         if isinstance(caller, HttpCaller) and caller.small_ticket is not None:
             caller.small_ticket.release()

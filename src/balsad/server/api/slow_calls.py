@@ -8,6 +8,9 @@ level debug, where all calls are logged, or with a lower limit, every call is tr
 Every slow call logs "request stats". Reads also log "apply request took too long", which has its own limit. For writes,
 that line is logged when the entry is applied (`core.apply.slow`).
 
+A call is *tracked* if the transport reports its end. `Method.note_ends` tracks every call of a method, and
+`Method.notify_ends` only listens to the calls that are tracked anyway.
+
 Source: etcd server/etcdserver/api/v3rpc/interceptor.go, logUnaryRequestStats; server/etcdserver/txn/util.go.
 """
 
@@ -84,6 +87,7 @@ class SlowCalls:
             self._server.note_open_calls(since)
 
     def _ended(self, call: Call, code: int, text: str, response: bytes) -> None:
+        """Log a tracked call that has ended, if it has exceeded a limit or all calls are logged."""
         # The loop's clock does not advance within an iteration.
         took_s = self._server.stopwatch() - call.read_at
         if took_s <= self._lowest_limit_s and not self._logs_all_stats:
@@ -113,6 +117,7 @@ def _is_read(call: Call) -> bool:
 
 
 def _decode_request(call: Call) -> Any:
+    """Return the decoded request of a range, put, delete or txn; None for another call or invalid bytes."""
     kinds = _KV.get(call.headers.path)
     try:
         return None if kinds is None else kinds[0].FromString(call.message or b"")

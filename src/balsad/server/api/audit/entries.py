@@ -8,6 +8,9 @@ were requested if it was refused) and `left_out` (the other branch). Requests th
 
 The fields that are shown are listed here, one by one: never a value, a password or a token. Bytes that are not UTF-8
 are shown as {"base64": ...}. Entries of rejected requests are limited in size and rate; see `rejections`.
+
+In this module, `raw` is the encoded request, and `start` is the part of an entry about the client (see `who`). A *plain
+put* has neither a lease nor `prev_kv`; `KvApi.put` marks it by setting `Call.plain_key`.
 """
 
 from __future__ import annotations
@@ -206,6 +209,7 @@ def _add_shown_fields(fields: Fields, name: str, request: Any, response: bytes) 
 
 
 def add_range(fields: Fields, key: bytes, end: bytes | str) -> None:
+    """Add `key` to an entry, and `range_end` unless `end` is empty."""
     fields["key"] = text_of(key)
     if end:
         assert isinstance(end, bytes)
@@ -243,7 +247,11 @@ def _add_txn(fields: Fields, raw: bytes, response: bytes) -> bool:
 
 
 def _collect_txn(txn: Txn, response: Any, compared: list[Fields], done: list[Fields], left_out: list[Fields]) -> bool:
-    """Add compares and operations of a txn, nested ones too, to the lists; returns whether it changed anything."""
+    """Add compares and operations of a txn, nested ones too, to the lists; returns whether it changed anything.
+
+    `done` gets the operations that ran, and `left_out` those of the other branch. Without a `response`, both branches
+    go to `done`.
+    """
     for compare in txn.compares:
         _target, _result, key, _number, _value, range_end = compare
         compare_fields: Fields = {}
@@ -343,6 +351,7 @@ class FinishedCalls:
             memo = call.connection.memo
             start = memo[1] if memo is not None and memo[0] == call.user else self._client_fields(call)
             header = self.header
+            # Most puts respond with the cached header alone, whose revision is known without decoding it.
             revision = header.last_revision if response is header.last else revision_of(response)
             run = self._run
             if not run:
@@ -358,6 +367,7 @@ class FinishedCalls:
         self._run = []
 
     def _append(self, item: list[Any] | Ended | bytes) -> None:
+        """Add an item. The first one of a batch sets the time of all its entries, and schedules `take`."""
         if not self.ended:
             self._time = self._now()
             self._first()

@@ -62,8 +62,10 @@ class Recorder:
         self.on_end = self.ends.add
         """Called with each finished call. A hot path."""
         self._revoked: dict[int, list[bytes]] = {}
+        """The deleted keys of the leases that were revoked since the last write, by lease ID."""
 
     def on_read_end(self, call: Call, code: int, text: str, response: bytes) -> None:
+        """Record a finished read if all reads are recorded, or if it was refused for missing permission."""
         if self.reads or entries.lacks_rights(code, text):
             self.on_end(call, code, text, response)
 
@@ -98,7 +100,11 @@ class Recorder:
             self.add(b"", fields)
 
     def add(self, who: bytes, fields: entries.Fields, is_authenticated: bool = True) -> None:
-        """Record something other than a gRPC call."""
+        """Record something other than a gRPC call.
+
+        `who` is the encoded part about the client. The entry of a failure is truncated, and is rate-limited too unless
+        `is_authenticated`.
+        """
         ends = self.ends
         if fields["result"] == "OK":
             ends.add_line(entries.line(who, fields))
@@ -160,6 +166,7 @@ def record_calls(
     auth = member.auth
     recorder.ends.requires_login = lambda: auth.enabled
     recorder.ends.header = member.header
+    # A method's fast path has no Call, so it would not be recorded. `with_fast` turns it off if reads are recorded.
     for method in server.methods:
         if method.path in WRITES:
             method.note_ends(recorder.on_end, with_fast=recorder.reads)

@@ -2,6 +2,8 @@
 
 A call may wait for a long time for a lock, so each call is a task, which ends with it.
 
+Each task runs the Python client's own `Lock` or `Election`, over a loopback connection to this member.
+
 Source: etcd server/etcdserver/api/v3lock/lock.go, v3election/election.go.
 """
 
@@ -61,6 +63,8 @@ class _Tasks:
         self._interceptor = interceptor
 
     def unary(self, path: str, kind: type[RequestT], work: Callable[[Client, RequestT], Awaitable[Message]]) -> None:
+        """Register a unary method. For each call, a task runs `work` with the request of class `kind`, and responds."""
+
         def handle(call: Call, raw: bytes) -> None:
             if self._interceptor is not None:
                 self._interceptor.admit(call.headers)
@@ -75,6 +79,7 @@ class _Tasks:
         self.server.unary(path, handle, is_indirect=True)
 
     def observe(self, call: Call) -> StreamHandler:
+        """Return the handler of a new Observe stream."""
         if self._interceptor is None:
             return _Observing(call, self)
         return self._interceptor.open_stream(call, lambda: _Observing(call, self))
@@ -210,7 +215,7 @@ async def _leader(client: Client, request: v3election_pb2.LeaderRequest) -> Mess
 
 
 class _Observing:
-    """A stream of leaders; the client's first message names the election."""
+    """The `StreamHandler` of Observe: a stream of leaders. The client's first message names the election."""
 
     def __init__(self, call: Call, tasks: _Tasks) -> None:
         self._call = call

@@ -1,4 +1,8 @@
-"""gRPC calls for clients of the JSON gateway: their responses are converted and written as the client reads them."""
+"""gRPC calls for clients of the JSON gateway: their responses are converted and written as the client reads them.
+
+Each call has two sides. `stream` is the gRPC call over the loopback, which invokes `on_message` for each response and
+`on_end` with the status (the client's `StreamHandler` interface). `_responder` is the HTTP response.
+"""
 
 from __future__ import annotations
 
@@ -97,6 +101,11 @@ class UnaryCall(_Call):
         self._response = data
 
     def _on_part(self, data: bytes) -> None:
+        """Take the raw bytes of a response that spans several frames.
+
+        They are collected up to _WHOLE_BYTES_MAX. Beyond that, the HTTP response begins, and each part is converted at
+        once.
+        """
         responder = self._responder
         if self._transcoder is None:
             self._received += data
@@ -117,6 +126,7 @@ class UnaryCall(_Call):
         self._gateway.loopback.flush()
 
     def on_end(self, status: Status) -> None:
+        """End a response that has begun, or else send the whole response or the error."""
         responder = self._responder
         if responder.closed:
             return
@@ -134,7 +144,11 @@ class UnaryCall(_Call):
 
 
 class StreamingCall(_Call):
-    """A call whose responses become lines. While the client does not read, the call's HTTP/2 window is not extended."""
+    """A call whose responses become lines. While the client does not read, the call's HTTP/2 window is not extended.
+
+    Responses wait in `_unrendered`, and the renderer converts one at a time. `_is_rendering` is set until it passes the
+    text to `_write_line`, at once or in a later iteration.
+    """
 
     def __init__(
         self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata, headers: dict[str, str]
@@ -213,6 +227,7 @@ class StreamingCall(_Call):
             self._drain()
 
     def _end(self, status: Status) -> None:
+        """End the HTTP response, after a last line with the error if the call has failed."""
         responder = self._responder
         if status.code != Code.OK:
             http_status = HTTP_STATUSES.get(Code(status.code), 500)
@@ -224,11 +239,13 @@ class StreamingCall(_Call):
         responder.end()
 
     def _begin(self, status: int) -> None:
+        """Send the HTTP status and headers, unless they were sent already."""
         if not self._has_begun:
             self._has_begun = True
             self._responder.start(status, self._headers)
 
     def _on_writable(self) -> None:
+        """Resume the gRPC stream and a waiting `feed`, unless a response is still being rendered."""
         if not self._is_rendering:
             self.stream.resume()
             self._gateway.loopback.flush()

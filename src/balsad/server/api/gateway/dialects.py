@@ -177,7 +177,7 @@ def _integer(text: str, field: Any) -> int:
 
 
 class GatewayV2:
-    """The dialect of 3.6 and later."""
+    """The dialect of 3.6 and later. `GatewayV1` describes the methods."""
 
     def parse(self, text: bytes, span: Span, ends: Ends, message: Message) -> None:
         # Imported here, as only these levels need it.
@@ -194,6 +194,7 @@ class GatewayV2:
             raise GoJsonError(f"proto: {error}") from error
 
     def finish(self, text: str) -> str:
+        """Undo the escapes for HTML and line separators, which only 3.5 writes."""
         return _ESCAPED.sub(_unescape, text) if "\\u" in text else text
 
     def error(self, code: int, text: str) -> str:

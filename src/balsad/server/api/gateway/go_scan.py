@@ -136,6 +136,7 @@ def _scan(text: bytes, pos: int, ends: Ends) -> int:
 
 
 def _scan_key(text: bytes, pos: int) -> int:
+    """Scan the name of a field and its colon, and return the offset after the colon."""
     if text[pos] != ord('"'):
         raise _invalid_character(text[pos], "looking for beginning of object key string")
     pos = skip_space(text, _scan_string(text, pos + 1))
@@ -145,6 +146,7 @@ def _scan_key(text: bytes, pos: int) -> int:
 
 
 def _scan_string(text: bytes, pos: int) -> int:
+    """Return the offset after a string's closing quote. `pos` is just after the opening one."""
     while True:
         # Values are long and mostly plain: skip the plain part at once.
         plain = _PLAIN.match(text, pos)
@@ -233,6 +235,7 @@ def kind_of(raw: bytes) -> str:
 
 
 def mismatch(raw: bytes, go_type: str, *, with_number: bool = False) -> GoJsonError:
+    """Return Go's error for a value that does not fit `go_type`. `with_number` also shows a number's digits."""
     kind = kind_of(raw)
     if kind == "number" and with_number:
         kind = f"number {raw.decode()}"

@@ -4,6 +4,9 @@
     POST /v3/watch ...                 -->  {"result":{...}} a line, also while the body is still open
     GET /v3/watch, Upgrade: websocket  <->  the same requests and lines, each as a message
 
+A body is *open* while the client is still sending it. Parsing gives an `Outcome`: the encoded gRPC requests, or an
+error. A large body is parsed in a thread, as a `ParseJob` that is canceled if the client leaves.
+
 Source: grpc-gateway 1.16 runtime (mux.go, handler.go, errors.go), etcd server/embed/serve.go.
 """
 
@@ -64,6 +67,7 @@ class Gateway:
         self._parser = ParserThread()
 
     def __call__(self, request: HttpRequest, responder: HttpResponder) -> None:
+        """Route a request: to a WebSocket, to a reader of its open body, or to the parser of its complete body."""
         route = ROUTES.get(request.path)
         if route is None:
             self.dialect.refuse_path(responder)
@@ -125,6 +129,7 @@ class Gateway:
         return None
 
     def _check_values(self, request: HttpRequest, values: int) -> TooLargeError | None:
+        """Log and return the error for a body with too many JSON values; None if it is within the limit."""
         if values <= VALUES_MAX:
             return None
         self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
@@ -143,6 +148,7 @@ class Gateway:
         return (*_client(request, with_port=self._names_clients), *_header_metadata(request))
 
     def _on_parsed(self, request: HttpRequest, route: Route, responder: HttpResponder, messages: Outcome) -> None:
+        """Start the gRPC call with the parsed requests, or respond with the parser's error."""
         if isinstance(messages, TooLargeError):
             respond_error(self.dialect, responder, Code.RESOURCE_EXHAUSTED, str(messages))
             return
@@ -157,6 +163,7 @@ class Gateway:
             StreamingCall(self, route, responder, metadata, GRPC_TYPE if messages else {}).send(messages)
         else:
             call = UnaryCall(self, route, responder, metadata)
+            # With the ticket, the request's admission slot can be freed if the call begins to wait for a lock.
             call.small_ticket = request.small_ticket
             call.send(messages)
 
@@ -197,6 +204,7 @@ def _read_messages(body: bytes, route: Route, dialect: Dialect) -> list[bytes]:
                 return messages
             if not isinstance(error, EndOfInputError) or not error.is_empty:
                 raise
+            # An empty body is an empty stream, or one request without fields.
             return [] if route.has_many_requests else [b""]
         messages.append(message.SerializeToString())
         if not route.has_many_requests:

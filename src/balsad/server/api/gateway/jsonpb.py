@@ -4,6 +4,9 @@
 
 Zero and empty fields are not written; unknown fields and `null` are ignored.
 
+A `Span` is the start and end of a value in the text, and `Ends` caches where objects and arrays end; see go_scan.py.
+`raw` is the JSON text of one value.
+
 Source: golang/protobuf 1.5.2 jsonpb/decode.go, encode.go; grpc-gateway 1.16 runtime.JSONPb{OrigName: true}.
 """
 
@@ -77,6 +80,7 @@ def _is_null(text: bytes, span: Span) -> bool:
 
 
 def _scalar(raw: bytes, field: Any) -> Any:
+    """Convert the JSON text of a field that is not a message to its value. Raises GoJsonError."""
     kind = field.cpp_type
     if kind in INTS:
         return _integer(_unquoted(raw), *INTS[kind])
@@ -102,6 +106,7 @@ def _unquoted(raw: bytes) -> bytes:
 
 
 def _integer(raw: bytes, go_type: str, low: int, high: int) -> int:
+    """Parse a decimal integer from `low` to `high`; null is 0. Raises GoJsonError, which names `go_type`."""
     raw = whole(raw)
     if raw == b"null":
         return 0
@@ -129,6 +134,7 @@ def _enum(raw: bytes, field: FieldDescriptor) -> int:
 
 
 def _bytes(raw: bytes) -> bytes:
+    """Parse bytes, given as a base64 string or as an array of numbers. Raises GoJsonError."""
     if raw == b"null":
         return b""
     if raw[:1] == b"[":

@@ -34,7 +34,7 @@ _ESCAPED_WORD: Final = re.compile(rb"\\u00(?:2[dD]|3[0-9]|4[1-9a-fA-F]|5[0-9aAfF
 
 
 class _NotPlainError(ValueError):
-    pass
+    """The body is not plain, so the dialect's parser must read it."""
 
 
 def _refuse_constant(name: str) -> None:
@@ -65,10 +65,12 @@ def read_plain(body: bytes, kind: type[Message]) -> bytes | None:
 
 
 def _message(pairs: Any, descriptor: Any, depth: int) -> dict[str, Any]:
+    """Convert a decoded JSON object to the keyword arguments of its message class. Raises ValueError."""
     if type(pairs) is not tuple or depth > _DEPTH_MAX:
         raise _NotPlainError
     fields = _fields(descriptor)
     values: dict[str, Any] = {}
+    # This has the names of the fields that have occurred, and the descriptors of the oneofs that are set.
     given: set[Any] = set()
     for given_name, value in pairs:
         field = fields.get(given_name)
@@ -106,6 +108,7 @@ def _fields(descriptor: Any) -> dict[str, _Field]:
 
 
 def _converter(field: Any) -> Callable[[Any], Any]:
+    """Return the function that checks and converts a decoded JSON value for a field."""
     if field.type == FieldDescriptor.TYPE_BYTES:
         return _bytes
     if field.cpp_type in _INTEGER_TYPES:
@@ -136,6 +139,7 @@ def _integer(value: Any) -> int:
 
 
 def _enum(numbers: dict[str | bytes, int], value: Any) -> int:
+    """Look up an enum value. `numbers` has each one by its name (str), and by its digits (bytes)."""
     if type(value) not in (str, bytes) or value not in numbers:
         raise _NotPlainError
     return numbers[value]

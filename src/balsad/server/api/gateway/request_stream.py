@@ -133,15 +133,19 @@ class RequestStream:
         elif size:
             self._parse(size)
         elif search.position < len(body.data):
+            # More data has arrived than one piece. Search the next piece in the next iteration.
             self._read_later()
         elif not body.is_complete:
             body.wait(self._read_later)
         elif body.data:
+            # The body has ended within a value. The parser reports that.
             self._parse(len(body.data))
         else:
+            # The body has ended. Sending no messages closes the sending side, unless the route is kept open.
             (self._call or self._open({})).send([])
 
     def _parse(self, size: int) -> None:
+        """Parse the first `size` bytes of the body as one request. `_on_parsed` continues, at once or later."""
         self._search = ValueSearch()
         request = self._request.as_post(bytes(self._body.data[:size]))
         job = self._gateway.read_request(request, self._route, partial(self._on_parsed, size))
@@ -150,6 +154,7 @@ class RequestStream:
             self._job = job
 
     def _on_parsed(self, size: int, messages: Outcome) -> None:
+        """Send a parsed request. After each _PIECE_BYTES it goes through `feed`, which yields to the event loop."""
         self._job = None
         if self._responder.closed:
             return
@@ -172,6 +177,7 @@ class RequestStream:
         self._read()
 
     def _refuse(self, error: Exception) -> None:
+        """Stop reading the body after an error. Invalid JSON after the first request only ends the requests."""
         self._body.lost()
         if isinstance(error, TooLargeError):
             (self._call or self._open({})).fail(Code.RESOURCE_EXHAUSTED, str(error))
@@ -184,6 +190,7 @@ class RequestStream:
             self._call.send([])
 
     def _open(self, headers: dict[str, str]) -> StreamingCall:
+        """Start the gRPC call, and replace the `on_close` that it sets with one that also cancels a parse job."""
         self._call = StreamingCall(self._gateway, self._route, self._responder, self._metadata, headers)
         self._responder.on_close = self._cancel
         return self._call

@@ -33,6 +33,7 @@ class Route:
         return self.method in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign")
 
 
+# By service, this maps each path below /v3/ to its method.
 _UNARY: Final = {
     "Auth": {
         "auth/authenticate": "Authenticate",

@@ -36,6 +36,7 @@ class WebSocketCall:
         self._route = route
         self._metadata = (*client, *_authorization(request))
         self._unfinished = b""
+        """The beginning of a JSON value that the next message continues."""
         self._job: ParseJob | None = None
         self._call: StreamingCall | UnaryCall | None = None
         has_bearer = request.headers.get("sec-websocket-protocol", "").startswith(_BEARER)
@@ -50,6 +51,7 @@ class WebSocketCall:
             self._call.cancel()
 
     def _on_data(self, request: HttpRequest) -> None:
+        """Parse received data, which is the body of `request`, together with the unfinished rest of earlier data."""
         request.body, self._unfinished = self._unfinished + request.body, b""
         parse = partial(self._parse, request.body)
         self._job = self._gateway.parse(request, parse, partial(self._on_parsed, request))
@@ -77,6 +79,7 @@ class WebSocketCall:
         return messages
 
     def _on_parsed(self, request: HttpRequest, messages: Outcome) -> None:
+        """Pass the parsed requests to the call, and ask for more data if the method takes more or none was complete."""
         route, socket = self._route, self._socket
         self._job = None
         if socket.closed:
@@ -95,9 +98,10 @@ class WebSocketCall:
             call.small_ticket = request.small_ticket
             call.send(messages)
             if route.has_many_responses:
-                socket.release()
+                socket.release()  # frees the admission slot, because the stream may last for any time
 
     def _refuse(self, error: Exception) -> None:
+        """Cancel the call, and report an error of the parser to the client."""
         self._cancel()
         if isinstance(error, TooLargeError):
             respond_error(self._gateway.dialect, self._socket, Code.RESOURCE_EXHAUSTED, str(error))
@@ -110,6 +114,7 @@ class WebSocketCall:
         self._socket.respond(400, {}, body.encode())
 
     def _open(self) -> StreamingCall | UnaryCall:
+        """Start the gRPC call, with the WebSocket as its HTTP responder."""
         gateway, route, socket = self._gateway, self._route, self._socket
         if route.has_many_responses:
             self._call = StreamingCall(gateway, route, socket, self._metadata, {})

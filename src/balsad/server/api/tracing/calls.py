@@ -5,6 +5,9 @@
 
 The caller decides by its `traceparent`; for calls without one the sampling rate does.
 
+An *inner span* is a child of a call's span, and says what the store did (operations.py, streams.py). It exists from
+level 3.7 on.
+
 Source: otelgrpc stats_handler.go, interceptor.go.
 """
 
@@ -69,7 +72,11 @@ class Tracing:
         return self._epoch_ns + int(self._stopwatch() * 1e9)
 
     def _trace_method(self, method: Method) -> None:
-        """Wrap the method's handlers with the sampling decision."""
+        """Wrap the method's handlers with the sampling decision.
+
+        A unary method has a `handler`, and may have a `fast` path that is tried first. What that returns in place of a
+        response reaches the handler as `call.prepared`. A streaming method has a `factory` of stream handlers.
+        """
         handler, fast, factory = method.handler, method.fast, method.factory
         sampled = self._sampled
         if fast is not None:
@@ -118,8 +125,10 @@ class Tracing:
         return _ROOT if self._root_rate and random.random() < self._root_rate else None
 
     def _begin(self, call: Call, parent: Any, message: bytes) -> _Open | None:
+        """Start the span of a call. Returns None for a call that the server makes to itself, as for a lock."""
         if is_inner(call):
             return None
+        # This makes the call tracked, so that `_end` is called.
         call.asked = message
         began = self.now()
         span = self._calls.start_span(
@@ -148,6 +157,7 @@ class Tracing:
         span.end(now)
 
     def _inner(self, opened: _Open, name: str, attributes: conventions.Attributes, began: int) -> Any:
+        """Start an inner span below a call's span, and return it."""
         context = set_span_in_context(opened.span, _ROOT)
         return self._operations.start_span(name, context=context, attributes=attributes, start_time=began)
 
@@ -174,6 +184,7 @@ class _Open:
         self.span = span
         self.began = began
         self.end_inner: Callable[[int], None] | None = None
+        """For a stream with inner spans, this ends those that are still open, at the given time."""
 
 
 def _text(value: bytes) -> str:

@@ -139,6 +139,7 @@ class AuthHandlers:
         self._respond(request, responder, flow())
 
     def _put_role(self, name: str, request: HttpRequest) -> Flow[tuple[int, str]]:
+        """Create a role, or update it if the body has a grant or a revoke."""
         try:
             requested = decode_role(request.body.decode("utf-8", "replace"))
         except ValueError as error:
@@ -172,6 +173,10 @@ class AuthHandlers:
         self._respond(request, responder, flow())
 
     def _with_roles(self, user: User, *, skip_missing: bool) -> str:
+        """Return a user as JSON, with its roles in full.
+
+        With `skip_missing`, a role that cannot be read is left out.
+        """
         roles: list[Role] = []
         for name in user.roles or ():
             try:
@@ -183,6 +188,7 @@ class AuthHandlers:
         return f'{{"user":{go_json.quote(user.name)}{listed}}}'
 
     def _put_user(self, name: str, request: HttpRequest) -> Flow[tuple[int, str]]:
+        """Update a user if the body has a grant or a revoke, create it if it has roles, and otherwise do either."""
         auth = self._auth
         try:
             requested = decode_user(request.body.decode("utf-8", "replace"))

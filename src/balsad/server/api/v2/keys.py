@@ -48,6 +48,7 @@ class KeysHandler:
         self._headers = {"X-Etcd-Cluster-Id": format_id(cluster_id)}
 
     def __call__(self, request: HttpRequest, responder: HttpResponder) -> None:
+        """Parse a request, check the user's permission for its key, and serve it."""
         if not allows(request, responder, "HEAD", "GET", "PUT", "POST", "DELETE"):
             return
         try:
@@ -72,6 +73,7 @@ class KeysHandler:
         )
 
     def _serve_authorized(self, v2_request: Request, responder: HttpResponder, without_nodes: bool) -> None:
+        """Serve a local read or a watch at once. Send a write or a quorum read through the log."""
         began = self._requests.monotonic()
         # QGET is etcd's name for a read that goes through the log.
         method = "QGET" if v2_request.method == "GET" and v2_request.quorum else v2_request.method
@@ -154,6 +156,10 @@ class _WatchResponder:
         self._send()
 
     def _send(self) -> None:
+        """Write the watcher's queued events as far as the client reads them.
+
+        Without `stream`, the first one ends it.
+        """
         responder, watcher = self._responder, self._watcher
         if responder.closed:
             watcher.close()

@@ -43,7 +43,10 @@ def message(responder: HttpResponder, status: int, text: str, headers: dict[str,
 
 
 def proceed_if(auth: V2Auth, may: Flow[bool], responder: HttpResponder, proceed: Callable[[], None]) -> None:
-    """Call `proceed` if `may` permits it, or respond with 401."""
+    """Call `proceed` if `may` permits it, or respond with 401.
+
+    `may` is a permission check in the form of a `Flow`: a generator that `auth.run` drives to its result.
+    """
 
     def done(may: bool) -> None:
         if responder.closed:
@@ -156,6 +159,7 @@ class MembersHandler:
         self._service.member_changes.add(member, done)
 
     def _change(self, name: str, request: HttpRequest, responder: HttpResponder) -> None:
+        """Remove a member (DELETE), or set its peer URLs (PUT). `name` is its ID from the path."""
         if not name:
             refuse(responder, METHOD_NOT_ALLOWED, "Method Not Allowed", self._headers)
             return
@@ -173,6 +177,8 @@ class MembersHandler:
             changes.update(member_id, urls, self._finisher(responder, member_id))
 
     def _finisher(self, responder: HttpResponder, member_id: int) -> Callable[[RequestError | None], None]:
+        """Return the callback that responds with the result of a removal or an update."""
+
         def done(error: RequestError | None) -> None:
             if responder.closed:
                 return

@@ -7,6 +7,9 @@ A read is served by the first of these paths that fits:
     `core/reads`             a long read, with many keys or bytes, is read in slices and sent in pieces
 
 Writes are checked here, and proposed by `Service`. `raw` is always the encoded request.
+
+The fast path needs `headers.memo`, the `Caller` that the interceptor has cached for an earlier request with the same
+headers. If `txn_now` cannot respond, the `Txn` that it returns reaches `txn` as `call.prepared`.
 """
 
 from __future__ import annotations
@@ -87,6 +90,7 @@ class KvApi:
                 if self._auth.enabled:
                     self._auth.check_range(self._known(headers, certificate_name), key, b"")
                 response = self._get(key)
+            # A cached large response is used here only without authentication, because the request is not even decoded.
             elif self._auth.enabled or (response := self._large.find(raw)) is None:
                 request = decode(rpc_pb2.RangeRequest, raw)
                 self._check_range(request)
@@ -135,6 +139,7 @@ class KvApi:
             check_sorting(request)
 
     def range(self, call: Call, raw: bytes) -> None:
+        """Check a range request, and serve it: at once if it is serializable, otherwise after the read index."""
         key = read_get(raw)
         if key:
             read: _Read = key
@@ -170,6 +175,7 @@ class KvApi:
             call.fail(refusal.code, refusal.text)
 
     def _permit(self, read: _Read, who: Identity) -> None:
+        """Raise a RequestError unless the user may make this read."""
         if isinstance(read, bytes):
             self._auth.check_range(who, read, b"")
         elif isinstance(read, Txn):
@@ -196,6 +202,7 @@ class KvApi:
     # Writes.
 
     def put(self, call: Call, raw: bytes) -> None:
+        """Propose a put. A plain one is parsed from its bytes; any other is decoded by protobuf and checked."""
         self._interceptor.admit(call.headers)
         put: Any = read_put(raw)  # an Operation; `Service.put` says why it has no type
         if put is None or put[0] != PUT:
@@ -235,6 +242,7 @@ class KvApi:
         return response
 
     def txn(self, call: Call, raw: bytes) -> None:
+        """Check a txn, then propose it or serve it as a read. A large one is passed to `LargeTxns` for decoding."""
         self._interceptor.admit(call.headers)
         txn: Txn | None = call.prepared or read_txn(raw)
         if txn is None:

@@ -1,5 +1,7 @@
 """gRPC service etcdserverpb.Lease: grant, revoke, keep-alive, time to live, list.
 
+The *lessor* holds the leases. It is *primary* on the leader, the only member that knows their remaining times.
+
 Source: etcd server/etcdserver/api/v3rpc/lease.go.
 """
 
@@ -62,6 +64,7 @@ class LeaseApi:
         self._service.access.for_user(call, lambda: self._time_to_live(call, request))
 
     def _time_to_live(self, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest) -> None:
+        """Look up a lease on the leader once its leadership is confirmed; on a follower, ask the leader."""
         peers = self._parts.peers
         if self._parts.lessor.is_primary:
             # A leader that was replaced while it was paused does not know the newest leases.
@@ -80,6 +83,7 @@ class LeaseApi:
             )
 
     def _look_up(self, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest, error: RequestError | None) -> None:
+        """Respond with a lease's remaining time. If this member has lost the leadership meanwhile, start again."""
         lessor = self._parts.lessor
         if not lessor.is_primary:
             self._time_to_live(call, request)
@@ -96,6 +100,7 @@ class LeaseApi:
         self._send_ttl(call, request.ID, remaining, lease.ttl_s, keys)
 
     def _respond_without_ttl(self, call: Call, lease_id: int, error: RequestError) -> None:
+        """Respond with a TTL of -1 for an unknown lease, and fail the call after any other error."""
         if isinstance(error, LeaseNotFoundError):
             response = rpc_pb2.LeaseTimeToLiveResponse(ID=lease_id, TTL=-1)
             call.respond(self._parts.header_now() + response.SerializeToString())
@@ -103,6 +108,10 @@ class LeaseApi:
             call.fail(error.code, error.text)
 
     def _send_ttl(self, call: Call, lease_id: int, ttl: int, granted: int, keys: Iterable[bytes]) -> None:
+        """Respond with a lease's times and keys, if the user may read those.
+
+        `_lists` sends a response with many keys.
+        """
         auth = self._parts.auth
         names = list(keys)
 
@@ -159,6 +168,8 @@ class _KeepAlive:
         _renew_all               renews on the leader; a follower asks the leader, and continues in `_on_renewed`
 
     The renewal of an expired lease waits until the lease is revoked, and later renewals wait with it.
+
+    It implements the transport's `StreamHandler`: `on_message`, `on_half_close` and `on_cancel`.
     """
 
     def __init__(self, service: Service, call: Call) -> None:
@@ -277,6 +288,7 @@ class _KeepAlive:
         now = parts.env.clock.monotonic()
         while self._waiting:
             if not self._confirmed:
+                # The remaining renewals arrived after the last confirmation was requested, so they need another.
                 self._renew_waiting()
                 return
             self._confirmed -= 1
@@ -287,6 +299,7 @@ class _KeepAlive:
                 self._fail(refusal)
                 return
             if parts.lessor.wants_clear(lease_id, now):
+                # The lease has a checkpoint of its remaining TTL, which must be cleared before it is renewed.
                 self._asking = True
                 self._service.lease_checkpoints.clear(lease_id, self._on_cleared)
                 return
@@ -327,6 +340,7 @@ class _KeepAlive:
             self._fail(error)
 
     def _send_renewal(self, header: bytes, lease_id: int, ttl: int) -> None:
+        """Send the response to a queued renewal. A `ttl` of 0 means that the lease does not exist."""
         parts = [header]
         if lease_id:
             parts.append(_RESPONSE_ID_TAG + varint(lease_id))
@@ -346,6 +360,7 @@ class _KeepAlive:
         self._renew_waiting()
 
     def _on_refused(self, error: RequestError) -> None:
+        """Handle the leader's error for a forwarded renewal. An unknown lease gets a TTL of 0."""
         if isinstance(error, LeaseNotFoundError):
             self._on_renewed(0)
         else:

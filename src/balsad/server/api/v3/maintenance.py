@@ -1,5 +1,8 @@
 """gRPC service etcdserverpb.Maintenance: status, alarms, snapshot, defragmentation, hashes, downgrade, leader transfer.
 
+`config.level` is the etcd release whose behavior the member follows. `commit_then` runs a function once the backend's
+changes are on disk.
+
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
 """
 
@@ -207,6 +210,8 @@ def _hash_in_slices(
     """Hash in slices, one in each event-loop iteration, while the client waits; `respond` gets the seconds.
 
     `step` returns whether it was the last slice.
+
+    `close` runs at the end in any case. `began` is passed only by the function itself, to its next slice.
     """
     began = began or time.perf_counter()
     try:
@@ -224,7 +229,11 @@ def _hash_in_slices(
 
 
 class _SnapshotCall:
-    """A Snapshot call: it sends the db file in chunks, then its SHA-256."""
+    """A Snapshot call: it sends the db file in chunks, then its SHA-256.
+
+    It implements the transport's `StreamHandler`: `on_message`, `on_half_close` and `on_cancel`. `expect_rush` tells
+    the log that other large writes may slow its disk.
+    """
 
     def __init__(self, service: Service, call: Call) -> None:
         self._service = service
@@ -253,6 +262,7 @@ class _SnapshotCall:
         self._close()
 
     def _begin(self) -> None:
+        """Open a snapshot of the committed backend, and start to send it."""
         if self._call.closed:
             return
         parts = self._parts

@@ -55,17 +55,21 @@ def check_stream(request: rpc_pb2.RangeRequest) -> None:
 
 
 class RangeStreamCall:
+    """One RangeStream call. It implements the transport's `StreamHandler`."""
+
     def __init__(self, service: Service, call: Call) -> None:
         self._service = service
         self._auth = service.parts.auth
         self._call = call
         self._who = ANONYMOUS
-        self._is_asked = False
+        self._is_asked = False  # whether the client's request has arrived
         self._request: rpc_pb2.RangeRequest | None = None
+        """The request, while it waits for the read index."""
         self._messages: Generator[bytes, None, None] | None = None
+        """The chunks that are still to be sent. An empty one only yields to the event loop."""
         self._is_due = False
         self._stall_timer: asyncio.TimerHandle | None = None
-        self._unsent_bytes = 0
+        self._unsent_bytes = 0  # when the stall timer was started
 
     def on_message(self, raw: bytes) -> None:
         if self._is_asked:
@@ -89,6 +93,7 @@ class RangeStreamCall:
         self._close()
 
     def _start_stream(self, error: RequestError | None) -> None:
+        """Continue a linearizable request after the wait for the read index, which may have ended with `error`."""
         request, self._request = self._request, None
         if request is None or self._call.closed:
             return
@@ -115,6 +120,7 @@ class RangeStreamCall:
         self._service.access.identify(self._call, begin)
 
     def _schedule_next(self) -> None:
+        """Schedule `_send_next`, unless it is already due or the stream has ended."""
         if not self._is_due and self._messages is not None:
             self._is_due = True
             asyncio.get_running_loop().call_soon(self._send_next)
@@ -137,6 +143,7 @@ class RangeStreamCall:
             self._end(refusal)
             return
         if message is None:
+            # If users or roles have changed since the permission check, the stream ends with an error.
             is_old = self._who.revision not in (0, self._auth.revision)
             self._end(AuthOldRevisionError() if is_old else None)
             return
@@ -152,6 +159,7 @@ class RangeStreamCall:
             self._stall_timer = asyncio.get_running_loop().call_later(STALL_TIMEOUT_S, self._check_progress)
 
     def _check_progress(self) -> None:
+        """When the stall timer fires, wait again if the client has read anything, and otherwise fail the call."""
         self._stall_timer = None
         if self._call.pending_bytes < self._unsent_bytes:
             self._wait()

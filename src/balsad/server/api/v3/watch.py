@@ -80,7 +80,9 @@ class WatchApi:
         self.parts = service.parts
         self.access = service.access
         self.watched_bytes = 0
+        """The size of the keys of all watchers; see WATCHED_BYTES_MAX."""
         self.calls: dict[Call, dict[int, _WatchOptions]] = {}
+        """The watchers of each open stream, by watch ID."""
 
     def register(self, server: RpcServer) -> None:
         server.stream("/etcdserverpb.Watch/Watch", self.watch)
@@ -119,7 +121,11 @@ class _WatchOptions:
 
 
 class _WatchCall:
-    """One Watch stream: it passes the client's requests to the store, and encodes the events of its watchers."""
+    """One Watch stream: it passes the client's requests to the store, and encodes the events of its watchers.
+
+    Towards the transport, it is a `StreamHandler`. `_stream` is its group of watchers in the store, which calls
+    `_deliver`. `late_watchers.poll()` lets unsynced watchers catch up.
+    """
 
     __slots__ = (
         "_access",
@@ -166,6 +172,7 @@ class _WatchCall:
             self._handle_request(raw)
 
     def _hold(self, raw: bytes) -> None:
+        """Queue a request until the caller's login is applied on this member. `_release` then handles all in order."""
         self._held.append(raw)
         self._call.retain(len(raw) + HELD_OVERHEAD)
         if len(self._held) == 1:
@@ -215,6 +222,7 @@ class _WatchCall:
         self._progress_timer = self._progress_retry = None
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
+        """Create a watcher and confirm it. A refusal is a response too, and does not end the stream."""
         revision = self._store.current_revision
         filters = request.filters
         reason = ""
@@ -352,6 +360,7 @@ class _WatchCall:
         return [event.encoded for event in batch.events]
 
     def _fragment_capacity(self, head: bytes) -> int:
+        """Return the number of bytes of events that fit into one fragment after `head`."""
         return self._api.parts.config.max_request_bytes - len(head) - len(_FRAGMENT)
 
     def _send_fragments(self, head: bytes, body: bytes, sizes: Sequence[int]) -> None:
@@ -379,6 +388,7 @@ class _WatchCall:
         self._progress_timer = asyncio.get_running_loop().call_later(interval + jitter, self._notify_progress)
 
     def _notify_progress(self) -> None:
+        """Send the periodic progress notification to each watcher that wants one and got no events in this interval."""
         self._progress_timer = None
         any_left = False
         for watch_id, options in list(self._options.items()):
