@@ -5,6 +5,9 @@
 
 The proxy counts the TTL from the renewal request. The member starts counting later, so the proxy stops first.
 Source: etcd client/v3/leasing kv.go monitorSession, client/v3/concurrency session.go.
+
+A proxy may serve a key from its cache while it owns the key's leasing key, which is stored below the leasing prefix.
+Another proxy writes to that leasing key to request its release (see `leasing_txns`).
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ class LeasingSession:
         self, client: Client, prefix: bytes, on_event: Callable[[Event], None], on_end: Callable[[], None]
     ) -> None:
         self.lease_id = 0
+        """The lease of the current session, or 0 between sessions."""
         self.past: set[int] = set()
         """Leases of earlier sessions: their keys may still be there."""
         self._client = client
@@ -60,6 +64,7 @@ class LeasingSession:
 
     @property
     def is_valid(self) -> bool:
+        """Whether the lease cannot have expired yet, by the proxy's clock."""
         return self._client.loop.time() < self._valid_until
 
     def doubt(self) -> None:
@@ -67,6 +72,7 @@ class LeasingSession:
         self._check_requested.set()
 
     async def _run(self) -> None:
+        """Hold one session after another, until cancelled. An error that repeats is logged only once."""
         last_error = ""
         while True:
             pause_s = RETRY_S
@@ -84,7 +90,10 @@ class LeasingSession:
             await asyncio.sleep(pause_s)
 
     async def _hold(self) -> None:
-        """Return when the lease is lost. Raises: RequestError."""
+        """Run one session: grant a lease, renew it and watch the leasing keys, until the lease is lost.
+
+        Raises: RequestError.
+        """
         await self._check_reads()
         sent_at = self._client.loop.time()
         granted = await self._client.lease.grant(TTL_S, timeout=ASK_S)
@@ -160,4 +169,5 @@ class LeasingSession:
 
 
 def _is_refusal(error: RequestError) -> bool:
+    """Whether the error has one of the codes with which members reject a client that has no valid user."""
     return getattr(error, "status", error.code) in _REFUSALS

@@ -1,5 +1,9 @@
 """Transactions with which proxies agree on the owner of a leased key.
 
+To lease a key means to own it, so that it may be cached. The owner creates a leasing key for it, below the leasing
+prefix, and attaches that to its session's lease. A proxy that wants to write the key first sets the leasing key to
+REVOKE, and waits for the owner to delete it. The public functions return serialized TxnRequests.
+
 Source: etcd client/v3/leasing kv.go, txn.go.
 """
 
@@ -22,7 +26,10 @@ _Op = rpc_pb2.RequestOp
 
 
 def acquire(key: bytes, leasing_key: bytes, lease_id: int) -> bytes:
-    """Read a key, and lease it if it is free."""
+    """Read a key, and create its leasing key if there is none and the key has no lease of its own.
+
+    Otherwise the transaction reads the key and its leasing key.
+    """
     read = _Op(request_range=rpc_pb2.RangeRequest(key=key))
     return rpc_pb2.TxnRequest(
         compare=[
@@ -40,7 +47,10 @@ def release(leasing_key: bytes, created: int) -> bytes:
 
 
 def revoke(pairs: Iterable[Any], past: Collection[int]) -> bytes:
-    """Ask the owners of leasing keys to release them; those of this proxy's past leases are deleted."""
+    """Ask the owners of leasing keys to release them; those of this proxy's past leases are deleted.
+
+    `pairs` are the KeyValues of the leasing keys, and `past` has the lease IDs of this proxy's earlier sessions.
+    """
     txn = rpc_pb2.TxnRequest()
     for pair in pairs:
         if pair.lease in past:
@@ -76,10 +86,13 @@ class Write:
         """The revision at which no other proxy leased keys of the ranges."""
         self._operation = operation
         self._leasing_range = leasing_range
+        """Maps a range of keys to the range of their leasing keys."""
         self._is_batch = operation.WhichOneof("request") == "request_txn" and not operation.request_txn.compare
         """Whether it has no compares, so that those of leasing can be added to it."""
         self.ranges: list[Range] = list(dict.fromkeys(_written(operation)))
+        """The ranges that the operation may write. Each needs one compare."""
         if not self._is_batch and len(self.ranges) + _size(operation) > OPERATIONS_MAX:
+            # One compare for each range would exceed the limit, so one range covers them all.
             self.ranges = [_cover(self.ranges)]
 
     def txn(self, created: Callable[[bytes], int]) -> bytes:
@@ -90,6 +103,7 @@ class Write:
         txn = rpc_pb2.TxnRequest(success=self._operation.request_txn.success if self._is_batch else [self._operation])
         for key, end in self.ranges:
             leasing_key, leasing_end = self._leasing_range(key, end)
+            # A leasing key that was created after this revision makes the compare fail.
             newest = self.seen_revision if end else created(key)
             txn.compare.add(
                 result=_Compare.LESS,
@@ -112,6 +126,7 @@ class Write:
 
 
 def _written(operation: rpc_pb2.RequestOp) -> Iterator[Range]:
+    """Yield each range that the operation may write, in both branches. An empty end means a single key."""
     kind = operation.WhichOneof("request")
     if kind == "request_put":
         yield operation.request_put.key, b""

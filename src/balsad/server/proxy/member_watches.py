@@ -28,6 +28,7 @@ from balsad.server.proxy.upstream import Metadata, Upstream
 
 METHOD: Final = "/etcdserverpb.Watch/Watch"
 STREAM_PROGRESS_ID: Final = -1
+"""The watch ID of a progress notification that is for the whole stream."""
 RETRY_S: Final = 0.1
 RETRY_S_MAX: Final = 2.0
 _log = get_logger(__name__)
@@ -71,6 +72,7 @@ class MemberWatch:
             on_response(response)
 
     def request(self) -> bytes:
+        """Return the serialized request that creates this watch from `next_revision`."""
         create = rpc_pb2.WatchCreateRequest(
             key=self.key,
             range_end=self.end,
@@ -98,15 +100,19 @@ class MemberWatches:
         self._last_id = 0
         self._stream: Stream | None = None
         self._wire: Wire | None = None
+        """The connection that carries `_stream`."""
         self._is_opening = False
         self._generation = 0
         self._retry_s = RETRY_S
         self._timer: asyncio.TimerHandle | None = None
+        """The backoff timer, while a lost stream waits to be opened again."""
         self._progress_requests = 0  # on the present stream
         self._progress_responses = 0
         self._progress_waiters: dict[Callable[[Any], None], None] = {}
+        """The callbacks of `request_progress`, as an ordered set."""
 
     def add(self, watch: MemberWatch) -> None:
+        """Give the watch an ID, and create it on the member: now, or when the stream is open."""
         self._last_id += 1
         watch.id = self._last_id
         self._watches[watch.id] = watch
@@ -154,6 +160,7 @@ class MemberWatches:
         return not self._watches
 
     def close(self) -> None:
+        """Cancel the stream, and any attempt to open one."""
         self._generation += 1
         self._is_opening = False
         if self._timer is not None:

@@ -43,7 +43,10 @@ def metadata_of(call: Call) -> Metadata:
 
 
 class Exchange:
-    """A unary call to a member."""
+    """A unary call to a member. `done` is called once with its result, unless the call is cancelled.
+
+    The exchange is the handler of its own `Stream`, which calls `on_message` and `on_end`.
+    """
 
     def __init__(self, upstream: Upstream, path: str, metadata: Metadata, message: bytes, done: Done) -> None:
         self._upstream = upstream
@@ -57,6 +60,7 @@ class Exchange:
         self._is_over = False
 
     def begin(self, wire: Wire) -> None:
+        """Send the request on this connection."""
         if self._is_over:
             return
         self._wire = wire
@@ -83,6 +87,7 @@ class Exchange:
         self._done(status, response or b"")
 
     def fail(self, status: Status) -> None:
+        """End the exchange with an error of the proxy, such as a missing connection."""
         if not self._is_over:
             self._is_over = True
             self._done(status, b"")
@@ -139,7 +144,7 @@ class Upstream:
         return exchange
 
     def pass_on(self, call: Call, message: bytes, done: Done) -> None:
-        """Forward a client's call; it ends with the client's."""
+        """Forward a client's call, and give the result to `done`. If the client cancels, so does the proxy."""
         exchange = self.ask(call.headers.path, metadata_of(call), message, done)
         if not call.closed:
             call.on_cancel = exchange.cancel
@@ -172,7 +177,11 @@ def end(call: Call, status: Status, *, keeps_error_code: bool) -> None:
 
 
 class ForwardedStream:
-    """A stream whose messages are forwarded unchanged in both directions."""
+    """A stream whose messages are forwarded unchanged in both directions.
+
+    The client's `Call` invokes `on_message`, `on_half_close` and `on_cancel`. The member's responses arrive through
+    a `Receiver`. While the client reads too slowly, the stream from the member is paused.
+    """
 
     def __init__(self, upstream: Upstream, call: Call) -> None:
         self._upstream = upstream
@@ -251,7 +260,7 @@ class ForwardedStream:
 
 
 class Receiver:
-    """The member's end of a ForwardedStream."""
+    """The handler of the stream to the member. It passes responses and the final status to the client."""
 
     def __init__(self, forwarded: ForwardedStream, call: Call) -> None:
         self._forwarded = forwarded

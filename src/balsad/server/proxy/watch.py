@@ -46,6 +46,7 @@ class _QueuedRequest:
     def __init__(self, request: Any) -> None:
         self.request = request
         self.is_decided = False
+        """Whether the permission check has ended, or none is needed."""
         self.refusal = ""
         """The reason why the watch is not created; empty if it may be."""
         self.request_header = rpc_pb2.ResponseHeader()
@@ -53,7 +54,10 @@ class _QueuedRequest:
 
 
 class WatchStream:
-    """One client stream: its watchers and their output."""
+    """One client stream: its watchers and their output.
+
+    The client's `Call` invokes `on_message`, `on_half_close` and `on_cancel`.
+    """
 
     def __init__(self, call: Call, upstream: Upstream, ranges: Ranges) -> None:
         self._call = call
@@ -67,6 +71,7 @@ class WatchStream:
         self._pending: deque[_QueuedRequest] = deque()
         self._permission_checks: dict[_QueuedRequest, Exchange] = {}
         self._paused: dict[Watcher, None] = {}
+        """The watchers that wait for the client to read, as an ordered set."""
         self._extra_bytes = 0
         """Bytes that may still be sent although the stream is full; see `admit`."""
         self._is_closed = False
@@ -91,6 +96,7 @@ class WatchStream:
             self._check_permission(pending)
             return
         if is_create:
+            # The start revision is negative.
             pending.refusal = CompactedError.message
         pending.is_decided = True
         self._process_pending()
@@ -119,6 +125,8 @@ class WatchStream:
     def _check_permission(self, pending: _QueuedRequest) -> None:
         """Count the keys of the range at a member, which fails if the client may not read them."""
         create = pending.request.create_request
+        # A range request needs a key, so an empty key is checked as the range of all keys. `inside` adds the proxy's
+        # namespace.
         key, end = (create.key, create.range_end) if create.key else (b"\0", b"\0")
         key, end = self._ranges.inside((b"", key, end))
         range_request = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True, count_only=True, limit=1)
@@ -135,6 +143,7 @@ class WatchStream:
             self._process_pending()
 
         exchange = self._upstream.ask(RANGE, self._metadata, range_request.SerializeToString(), done)
+        # `ask` has already called `done` if it failed at once.
         if not pending.is_decided:
             self._permission_checks[pending] = exchange
 
@@ -194,6 +203,7 @@ class WatchStream:
             upstream.request_progress(self._on_progress)
 
     def _on_progress(self, header: Any) -> None:
+        """Send a member's progress notification to the client, if its revision fits all watchers."""
         # A client resumes all watches after this revision, so none may be behind it or ahead of it.
         watchers = self._watchers.values()
         if watchers and all(
@@ -204,6 +214,7 @@ class WatchStream:
                 self.send(rpc_pb2.WatchResponse(header=header, watch_id=STREAM_PROGRESS_ID).SerializeToString())
 
     def _end_progress(self) -> None:
+        """Stop repeating the progress request, if one is in progress."""
         if self._progress_retry is None:
             return
         self._progress_retry.cancel()
@@ -242,6 +253,7 @@ class WatchStream:
         self._watchers.pop(watcher.id, None)
 
     def _on_writable(self) -> None:
+        """Resume the paused watchers, because the client has read its backlog."""
         paused, self._paused = self._paused, {}
         for watcher in paused:
             self._ranges.add(watcher)
