@@ -7,6 +7,9 @@ index 5, data "a":
     08 00   10 02   18 05   22 01 61
     type    term    index   data
 
+Each field starts with a tag: its number times 8, plus 0 for a varint or 2 for a length and as many bytes. So 0x08,
+0x10 and 0x18 are the varint fields 1, 2 and 3. A `"` in a bytes literal is the tag 0x22.
+
 Decoding accepts fields in any order, knows packed and unpacked lists and skips
 what it does not know. Malformed input raises `wire.WireError`.
 
@@ -51,6 +54,7 @@ _PLAIN: Final = _NO_SNAPSHOT + b"\x50\x00\x58\x00"
 
 
 def _read_bytes(data: bytes, pos: int) -> tuple[bytes, int]:
+    """Read a length and as many bytes at `pos`. Return them and the position after them."""
     size, pos = read_uvarint(data, pos)
     end = pos + size
     if end > len(data):
@@ -76,7 +80,12 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def entry_heads(entries: list[Entry]) -> list[bytes]:
-    """The bytes before the payload of each of these entries. A hot path: it runs for each put."""
+    """The bytes before the payload of each of these entries. A hot path: it runs for each put.
+
+    Each head and its payload together equal `encode_entry`. Consecutive entries share their type, their term and the
+    high bits of their index, so those are encoded once. The low 14 bits come from a table of varints: LAST if the
+    number ends there, or MORE if the high bits follow.
+    """
     heads: list[bytes] = []
     kind = -1
     term = -1
@@ -356,6 +365,7 @@ _ID_VARINTS_MAX: Final = 1024
 
 
 def _id_varint(member_id: int) -> bytes:
+    """Return the varint of a member ID, from a cache."""
     known = _ID_VARINTS.get(member_id)
     if known is None:
         known = uvarint(member_id)
@@ -433,6 +443,7 @@ def _decode_fields(message: Message, data: bytes, pos: int, depth: int, has_snap
             stop = pos + size
             if stop > end:
                 raise WireError("unexpected end of message")
+            # This is a fast path for a forwarded proposal, in which only the payload follows.
             if data.startswith(_PROPOSED, pos):
                 size, at = read_uvarint(data, pos + len(_PROPOSED))
                 if at + size == stop:
@@ -522,7 +533,9 @@ class MessageReader:
         return message
 
     def _learn(self, message: Message) -> None:
+        """Remember the fields before the index, as bytes and as values, for the next message of this type."""
         kind = message.type
+        # `decode` looks a head up by its second byte, so the type must fit into one byte.
         if kind >= 128:
             return
         head = b"\x08%b\x10%b\x18%b\x20%b\x28%b" % (

@@ -4,6 +4,9 @@
 
 A Changer reads a tracker and returns the new configuration and progress; the tracker does not
 change. Source: raft's confchange; Raft thesis 4.3.
+
+A joint configuration has two sets of voters, and needs a majority of each: the incoming half is the new set, and the
+outgoing half is the old one.
 """
 
 from __future__ import annotations
@@ -71,6 +74,8 @@ def _check(config: Configuration, progress: dict[int, Progress]) -> None:
 
 
 class Changer:
+    """Computes configuration changes. `last_index` is the end of the log, from which new nodes are probed."""
+
     __slots__ = ("last_index", "tracker")
 
     def __init__(self, tracker: Tracker, last_index: int) -> None:
@@ -155,6 +160,7 @@ class Changer:
             return
         if progress.is_learner:
             return
+        # A voter is demoted. It leaves the voters, but keeps its progress.
         self._remove(draft, node_id)
         draft.progress[node_id] = progress
         if node_id in draft.outgoing:
@@ -174,6 +180,7 @@ class Changer:
             del draft.progress[node_id]
 
     def _start(self, draft: _Draft, node_id: int, is_learner: bool) -> None:
+        """Create the progress of a node that is new to the configuration."""
         # Probed from our last index. That is optimistic: a new node mostly has nothing at all. It counts as active;
         # otherwise the leader might step down (CheckQuorum) before its first response.
         inflights = Inflights(self.tracker.inflight_max, self.tracker.inflight_bytes_max)

@@ -73,6 +73,11 @@ _FROM_LEADER: Final = frozenset((MSG_APP, MSG_HEARTBEAT, MSG_SNAP))
 
 
 class Raft:
+    """The state of one node. `RawNode` (node.py) drives it and collects its output.
+
+    Timeouts and elapsed times are in ticks. For `vote` and `lead`, 0 means no node.
+    """
+
     __slots__ = (
         "check_quorum",
         "disable_conf_change_validation",
@@ -208,6 +213,7 @@ class Raft:
     # Time
 
     def tick(self) -> None:
+        """Advance the time by one tick. A voter that is not the leader starts an election at its timeout."""
         if self.role == LEADER:
             self._tick_leader()
             return
@@ -233,6 +239,7 @@ class Raft:
     # Roles
 
     def _reset(self, term: int) -> None:
+        """Enter `term`, and clear the state of the previous role. The vote is kept if the term stays the same."""
         if self.term != term:
             self.term = term
             self.vote = 0
@@ -408,6 +415,9 @@ class Raft:
             self.uncommitted_size = max(0, self.uncommitted_size - payloads_size(entries))
 
     def applied_to(self, index: int, size: int) -> None:
+        """Record that entries up to `index`, of `size` bytes, are applied. Leave a joint configuration if that is
+        due.
+        """
         log = self.log
         log.applied_to(index if index > log.applied else log.applied, size)
         config = self.tracker.config
@@ -465,11 +475,13 @@ class Raft:
         return True
 
     def _switch_to_restored(self, state: ConfState) -> None:
+        """Adopt the configuration that `confchange.restore` put into the tracker, and check it against `state`."""
         conf_state = self._switch(self.tracker.config, self.tracker.progress)
         if conf_state != state:
             raise RaftPanic(f"ConfStates not equivalent after sorting:\n{state}\n{conf_state}")
 
     def apply_conf_change(self, change: ConfChangeV2) -> ConfState:
+        """Apply a committed change, which leaves a joint configuration, enters one, or is simple. Return the result."""
         changer = confchange.Changer(self.tracker, self.log.last_index())
         if change.transition == ConfChangeTransition.AUTO and not change.changes:
             config, progress = changer.leave_joint()
@@ -481,6 +493,7 @@ class Raft:
         return self._switch(config, progress)
 
     def _switch(self, config: Configuration, progress: dict[int, Progress]) -> ConfState:
+        """Adopt a configuration and return it as a ConfState. A leader also reacts to its new quorum."""
         tracker = self.tracker
         tracker.switch(config, progress)
         self.read_only.nearest = ()

@@ -1,4 +1,9 @@
-"""Leaders: how they handle each message."""
+"""Leaders: how they handle each message.
+
+A linearizable read needs a read index: the commit index at a time when a quorum still followed this leader. The
+leader confirms that with a round of heartbeats (see `read_only`). The round goes to `read_only.nearest`, the nodes
+that last completed a quorum, or to all nodes if those are unknown.
+"""
 
 from __future__ import annotations
 
@@ -68,6 +73,7 @@ def step_leader(raft: Raft, message: Message) -> None:
         # Messages in flight are probably lost.
         if progress.state == REPLICATE:
             progress.become_probe()
+        # Reads may be waiting for this node's response, so ask the other nodes too.
         if message.from_ in raft.read_only.nearest:
             broadcast_heartbeat(raft)
         raft.note(DEBUG, "failed to send message because it is unreachable", {"to": message.from_})
@@ -140,6 +146,7 @@ def _check_conf_changes(raft: Raft, entries: list[Entry]) -> list[Entry]:
 
 
 def _check_quorum(raft: Raft) -> None:
+    """Step down unless a quorum has responded since the last check."""
     if not raft.tracker.quorum_active():
         raft.note(WARNING, "stepped down to follower since quorum is not active", {})
         raft.become_follower(raft.term, 0)
@@ -153,6 +160,7 @@ def _check_quorum(raft: Raft) -> None:
 
 
 def read_index(raft: Raft, message: Message) -> None:
+    """Handle a request for a read index: respond, start to confirm the leadership, or postpone the request."""
     # A leader that was removed or demoted is not the only voter: that one may have elected itself.
     if raft.tracker.is_singleton() and raft.tracker.config.incoming[0] == raft.id:
         respond_to_read(raft, message, raft.log.committed)
@@ -164,6 +172,7 @@ def read_index(raft: Raft, message: Message) -> None:
 
 
 def _begin_read(raft: Raft, message: Message) -> None:
+    """Respond at once if the leadership is already confirmed. Otherwise queue the read and send heartbeats."""
     if raft.read_only.lease_based or _is_confirmed_by_asker(raft, message):
         respond_to_read(raft, message, raft.log.committed)
         return
@@ -175,7 +184,7 @@ def _begin_read(raft: Raft, message: Message) -> None:
 def _is_confirmed_by_asker(raft: Raft, request: Message) -> bool:
     """Whether this leader and the follower that asks are a quorum, as two of three are.
 
-    The follower sent its term with the request, so no other leader had been elected when its client asked. etcd's
+    The follower sent its term in `log_term`, so no other leader had been elected when its client asked. etcd's
     followers do not send the term.
     """
     if request.log_term != raft.term or request.from_ in (0, raft.id):
@@ -192,6 +201,7 @@ def respond_to_read(raft: Raft, request: Message, index: int) -> None:
 
 
 def _release_pending_reads(raft: Raft) -> None:
+    """Start the reads that waited for the first commit of this term, if that has happened."""
     if raft.committed_in_term():
         waiting = raft.pending_reads
         raft.pending_reads = []
@@ -272,6 +282,7 @@ def _handle_heartbeat_response(raft: Raft, message: Message, progress: Progress)
 
 
 def _snapshot_reported(raft: Raft, message: Message, progress: Progress) -> None:
+    """Handle the application's report that a snapshot was sent, or that it failed (`message.reject`)."""
     if progress.state != SNAPSHOT:
         return
     if message.reject:

@@ -4,6 +4,9 @@
         |                    |          |          |             |                |
         [------- stable (LogStorage) ---------------------------)[--- unstable ---]
 
+Stable entries are on disk, and unstable ones are not yet. `allow_unstable` says whether committed entries may be
+applied before they are stable. It is false with asynchronous writes.
+
 applied <= applying <= committed. Source: raft's raftLog.
 """
 
@@ -272,5 +275,6 @@ class RaftLog:
         self.applying_paused = self.applying_size >= self.applying_size_max
 
     def restore(self, snapshot: Snapshot) -> None:
+        """Replace the whole log by a leader's snapshot."""
         self.committed = snapshot.index
         self.unstable.restore(snapshot)

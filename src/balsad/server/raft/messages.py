@@ -18,6 +18,13 @@ class EntryType(IntEnum):
 
 
 class MessageType(IntEnum):
+    """The types of raftpb.MessageType.
+
+    PROP is a proposal, APP an append and SNAP a snapshot. These types never leave their node: HUP starts an
+    election, BEAT makes a leader send heartbeats, CHECK_QUORUM makes it check its quorum, UNREACHABLE and
+    SNAP_STATUS are reports of the transport, and STORAGE_* are the asynchronous writes (see node.py).
+    """
+
     HUP = 0
     BEAT = 1
     PROP = 2
@@ -52,6 +59,12 @@ class ConfChangeType(IntEnum):
 
 
 class ConfChangeTransition(IntEnum):
+    """Whether a change uses a joint configuration.
+
+    AUTO uses one only for several changes, and the other two always do. The leader leaves it automatically, except
+    with JOINT_EXPLICIT, where the application proposes that.
+    """
+
     AUTO = 0
     JOINT_IMPLICIT = 1
     JOINT_EXPLICIT = 2
@@ -212,7 +225,13 @@ class ConfChangeV2:
 
 
 class Message:
-    """raftpb.Message."""
+    """raftpb.Message. The meaning of a field depends on the type.
+
+    In an append, `index` and `log_term` identify the entry before `entries`, and `commit` is the leader's commit
+    index. In a vote request they identify the candidate's last entry. In the response to an append, `index` is the
+    acknowledged or rejected index, and `reject_hint` is an index at which the logs may agree. `vote` and `responses`
+    are used only with asynchronous writes.
+    """
 
     __slots__ = (
         "commit",

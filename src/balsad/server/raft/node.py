@@ -345,6 +345,7 @@ class RawNode:
         hard_state: HardState | None,
         snapshot: Snapshot | None,
     ) -> None:
+        """Add the work for the append thread and the apply thread to `messages` (asynchronous writes only)."""
         after_append = self.raft.messages_after_append
         self.raft.messages_after_append = []
         if entries or hard_state is not None or snapshot is not None or after_append:
@@ -429,6 +430,7 @@ class RawNode:
         return self.raft.tracker.vote_result(votes) == VOTE_WON
 
     def status(self) -> Status:
+        """Return a copy of this node's state. Only a leader's includes the progress of the nodes."""
         raft = self.raft
         progress: dict[int, Progress] = {}
         if raft.role == LEADER:
