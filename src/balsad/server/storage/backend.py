@@ -31,6 +31,7 @@ from balsad.server.storage.overlay import Changes, Overlay
 
 BATCH_LIMIT: Final = 10_000
 _CHANGED_AT_ONCE: Final = 1000
+"""The most items that `batches_between` returns for a range with uncommitted changes."""
 
 
 class Backend:
@@ -64,14 +65,19 @@ class Backend:
         self.database = database
         self.batch_limit = batch_limit
         self.before_commit: list[Callable[[], None]] = []
+        """The hooks that run before a commit begins. They may add changes to it."""
         self.commit_count = 0
         # Callbacks for a defragmentation: changes committed meanwhile, and a replacement of the file.
         self.on_commit: Callable[[dict[bytes, Overlay]], None] | None = None
         self.on_replace: Callable[[], None] | None = None
         self.in_flight: dict[bytes, Overlay] = {}
+        """The changes that the running commit writes, by bucket."""
         self._pending: dict[bytes, Overlay] = {name: Overlay({}) for name in database.view.buckets}
+        """The changes for the next commit, by bucket. Every existing bucket has an entry."""
         self._created: list[bytes] = []
+        """The buckets that the next commit creates in the file."""
         self._takers: dict[bytes, Callable[[Changes], None]] = {}
+        """The callbacks of `lend_pending`, by bucket."""
         self._job: CommitJob | None = None
         self.size = 0
         """The size of the file's allocated pages: etcd's dbSize."""
@@ -209,6 +215,7 @@ class Backend:
             wanted = limit - len(items) if limit else 0
             changes_max = 2 * wanted + 64 if limit else sys.maxsize
             keys, values = view.scan(bucket, start, end, wanted) if in_file else ([], [])
+            # The piece is complete only below `stop`. Each overlay may lower that, if it has too many changes.
             stop = keys[-1] + b"\0" if wanted and len(keys) == wanted else end
             changes: Changes = {}
             if overlay is not None:
@@ -293,10 +300,12 @@ class Backend:
         return self._start() if self.pending_ops else None
 
     def _check(self) -> None:
+        """Raise the error of an earlier failed write, if there was one."""
         if self.database.failure is not None:
             raise self.database.failure
 
     def _begin(self) -> tuple[WriteTx, list[tuple[int, int]]]:
+        """Return a new write transaction, and the result of `Freelist.begin` for it, which the CommitJob needs."""
         freelist = self.database.freelist
         tx = WriteTx(self.database.view, freelist)
         return tx, freelist.begin(tx.txid)
@@ -306,6 +315,7 @@ class Backend:
             hook()
 
     def _start(self) -> CommitJob:
+        """Move the pending changes to `in_flight`, and return the job that commits them."""
         tx, release = self._begin()
         for name in self._created:
             tx.create_bucket(name)
@@ -446,6 +456,7 @@ class Backend:
         for name in self._pending:
             if name not in database.view.buckets:
                 self._created.append(name)
+        # Afterwards the backend has the buckets of both files.
         for name in database.view.buckets:
             if name not in self._pending:
                 self._pending[name] = Overlay({})

@@ -24,6 +24,7 @@ from balsad.server.storage.overlay import Changes
 if TYPE_CHECKING:
     from balsad.server.storage.backend import Backend
 
+# The _STEP constants limit the work of one step. An append is a change after all keys of its bucket.
 _STEP_APPENDS: Final = 1024
 _STEP_CHANGES: Final = 100
 _SORTED_AT_ONCE: Final = 16_384
@@ -66,6 +67,7 @@ class CommitJob:
     )
 
     def __init__(self, backend: Backend, tx: WriteTx, release: list[tuple[int, int]], names: list[bytes]) -> None:
+        """`release` has the spans that `Freelist.begin` returned, and `names` the buckets that have changes."""
         self._backend = backend
         self._tx = tx
         self._state = _APPLYING
@@ -101,6 +103,7 @@ class CommitJob:
         return self._state >= _BUILT
 
     def _step(self) -> None:
+        """Do one piece of the first kind of work that remains; the branches are in the order of the work."""
         if self._released_spans:
             freelist = self._backend.database.freelist
             for start, length in self._released_spans[-_STEP_SPANS:]:
@@ -134,6 +137,7 @@ class CommitJob:
         self._position = 0
 
     def _apply_some(self) -> None:
+        """Apply the next keys of the chunk to the transaction, and finish the bucket after its last chunk."""
         start = self._position
         chunk = self._chunk
         if not self._is_appending:

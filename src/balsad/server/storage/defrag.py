@@ -68,10 +68,13 @@ class DefragJob:
         log.info("defragmenting", extra={"path": backend.path, **_sizes(*self._bytes_before)})
         self._writer = BulkWriter(disk, self._temporary, self._fd, self._view.page_size)
         self._names = sorted(self._view.buckets, reverse=True)
+        """The buckets that are still to be copied. The current one is last."""
         self._leaves: Iterator[bytes] | None = None  # of the present bucket
         self._is_copied = False
         self._copy: Backend | None = None
+        """The new file, opened once the copy phase has ended."""
         self._commit: CommitJob | None = None
+        """The commit to the new file that is in progress while catching up."""
         # For each commit since: the buckets deleted before it, and its changes.
         self._since: deque[tuple[list[bytes], dict[bytes, Changes]]] = deque()
         self._is_overtaken = False  # whether a snapshot has replaced the old file meanwhile
@@ -132,6 +135,7 @@ class DefragJob:
         self._flush = None
 
     def _copy_some(self) -> Next:
+        """Copy the next leaves of the pinned state, or finish the file after the last bucket."""
         view, writer = self._view, self._writer
         assert view is not None
         if self._leaves is None:
@@ -160,6 +164,7 @@ class DefragJob:
         return self._to_flush(writer.write_out) if writer.buffered >= BUFFER_BYTES else Next.STEP
 
     def _to_flush(self, flush: Callable[[], None]) -> Next:
+        """Set the work for the caller's next `flush`, and ask for that call."""
         self._flush = flush
         return Next.FLUSH
 
@@ -185,6 +190,7 @@ class DefragJob:
             if not self._apply_recorded(copy):
                 return Next.STEP
             if not self._since:
+                # A bucket that was created empty appears in no recorded change.
                 for name in self._backend.database.view.buckets:
                     copy.create_bucket(name)
             self._commit = copy.commit_job()
@@ -252,6 +258,7 @@ class DefragJob:
         return self._to_flush(self._settle)
 
     def _settle(self) -> None:
+        """Make the rename durable, and close the old file."""
         database = self._backend.database
         try:
             if self._sync:

@@ -4,6 +4,8 @@ Full leaves are copied with a new page id; items of others are packed into new l
 
     begin_bucket --> add_leaf ... --> end_bucket until it is True --> begin_bucket ... --> finish
                          write_out now and then, and at the end
+
+Each tree is built from the bottom up: first its leaves, then one level of branches after another, up to the root.
 """
 
 from __future__ import annotations
@@ -73,24 +75,30 @@ class BulkWriter:
         self._fd = fd
         self._page_size = page_size
         self._threshold = int(page_size * _FILL)
+        """The bytes up to which a new page is filled."""
         self._unwritten: list[bytes] = []
         self._written = 2  # pages that are in the file; the metas come last
         self._next = 2
+        """The ID of the next page. Pages 0 and 1 are the meta pages."""
         self._metas: list[bytes] = []
         self._names: dict[bytes, bytes] = {}
+        """The finished buckets: for each name, its value in the root bucket."""
         self.buffered = 0
         """Bytes that wait for `write_out`."""
-        # The present bucket: items that are on no page yet, the pages of one level of its tree, and how many of these
-        # have a branch on the next level.
+        # The bucket that is being written.
         self._name = b""
         self._sequence = 0
+        # Its items that are on no page yet, and the size of a leaf that holds them.
         self._keys: list[bytes] = []
         self._values: list[bytes] = []
         self._size = HEADER_SIZE
+        # The first keys and the IDs of the pages of one level of its tree. The first `_at` pages have a parent.
         self._first_keys: list[bytes] = []
         self._pages: list[int] = []
         self._at = 0
         self._wasted = 0
+        """The unused bytes that `_may_waste` has allowed in the whole file."""
+        # The first keys and the IDs of those parents, which form the next level.
         self._up_keys: list[bytes] = []
         self._up_pages: list[int] = []
 
@@ -131,6 +139,7 @@ class BulkWriter:
         if self._is_full(page, count) and (not self._keys or self._may_waste(self._threshold - self._size)):
             if self._keys:
                 self._put_leaf()
+            # Copy the full leaf. Only its first 8 bytes, the page ID, change.
             self._first_keys.append(key_at(page, 0))
             self._pages.append(self._append(U64.pack(self._next) + page[8:]))
             return
@@ -161,6 +170,7 @@ class BulkWriter:
         return True
 
     def _put_leaf(self) -> None:
+        """Make a leaf of the items that are on no page yet."""
         self._first_keys.append(self._keys[0])
         self._pages.append(self._append(encode_leaf(self._next, self._keys, self._values, 0, self._page_size)))
         self._keys = []
@@ -170,6 +180,7 @@ class BulkWriter:
     def end_bucket(self, limit: int) -> bool:
         """Write up to `limit` branches for the bucket's leaves; returns whether it has a root now."""
         if not self._pages and self._size <= self._page_size // 4:
+            # A small bucket is stored inline: its only leaf is part of its value in the root bucket.
             inline = encode_leaf(0, self._keys, self._values, 0, 0)
             self._names[self._name] = BUCKET_HEADER.pack(0, self._sequence) + inline
             self._keys = []
@@ -187,6 +198,7 @@ class BulkWriter:
         """Write up to `limit` branches for the present pages; returns whether only the root is left."""
         for _ in range(limit):
             if self._at == len(self._pages):
+                # Every page of this level has a parent, so continue one level higher.
                 self._first_keys, self._up_keys = self._up_keys, []
                 self._pages, self._up_pages = self._up_pages, []
                 self._at = 0

@@ -28,6 +28,11 @@ from balsad.server.storage.bolt.tree import View, decode_bucket
 
 
 class _Checker:
+    """Walks the trees of a view, and collects `problems`. `reachable` has one flag for each page.
+
+    In its methods, `is_root` means the root page of a bucket, which may be empty. For `strict`, see `check`.
+    """
+
     def __init__(self, view: View) -> None:
         self.view = view
         self.problems: list[str] = []
@@ -73,6 +78,7 @@ class _Checker:
         return keys[0] if keys else None
 
     def branch_elements(self, page_id: int, page: bytes) -> tuple[list[bytes], list[int]]:
+        """Return the keys and the child page IDs of a branch, up to its first damaged element."""
         keys: list[bytes] = []
         children: list[int] = []
         for at in range(page[COUNT_AT] | page[COUNT_HIGH_AT] << 8):
@@ -93,6 +99,7 @@ class _Checker:
     ) -> bytes | None:
         """Check a leaf and the buckets in it; returns its first key."""
         keys = _valid_leaf_keys(page)
+        # The elements are checked one by one only if the fast check has not accepted the page.
         unchecked_count = 0 if keys else page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         for at in range(unchecked_count):
             element = HEADER_SIZE + ELEMENT_SIZE * at
@@ -116,6 +123,7 @@ class _Checker:
         return keys[0] if keys else None
 
     def bucket(self, page_id: int, value: bytes, *, strict: bool) -> None:
+        """Check the bucket that a leaf's value describes: its tree, or its inline leaf."""
         if len(value) < BUCKET_HEADER_SIZE:
             self.problems.append(f"page {page_id}: a bucket of {len(value)} bytes")
             return
@@ -128,6 +136,7 @@ class _Checker:
             self.leaf(page_id, bucket.inline, None, None, is_root=True, strict=strict)
 
     def order(self, page_id: int, keys: list[bytes], low: bytes | None, high: bytes | None) -> None:
+        """Check that the keys ascend, are not empty, and are within `low` <= key < `high`."""
         in_order = not any(map(ge, keys, keys[1:]))
         if not in_order:
             for at in range(1, len(keys)):
@@ -164,6 +173,7 @@ def _valid_leaf_keys(page: bytes) -> list[bytes]:
     size = len(page)
     if HEADER_SIZE + ELEMENT_SIZE * count > size:
         return []
+    # Each element has four numbers: flags, position, key size and value size.
     table = u32_table(4 * count).unpack_from(page, HEADER_SIZE)
     if any(table[0::4]):
         return []
@@ -192,6 +202,7 @@ def check(view: View, freelist: Freelist | None = None, *, strict: bool = False)
     if freelist_page != NO_FREELIST:
         offset = freelist_page * view.page_size
         header = view.mapping[offset : offset + HEADER_SIZE]
+        # These bytes of the header count the overflow pages that follow the first one.
         length = int.from_bytes(header[12:16], "little") + 1
         checker.use(freelist_page, length)
         page = view.mapping[offset : offset + length * view.page_size]

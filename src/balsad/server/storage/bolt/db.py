@@ -2,6 +2,9 @@
 
 A commit is safe because of its order: grow and fsync the file, write new pages (never over one of the last state),
 fdatasync, write the meta page, fdatasync. After a crash in between, the older meta page is still valid.
+
+A state is the content after one commit, and a `View` reads it. A reader pins a state, so that later commits do not
+reuse its pages.
 """
 
 from __future__ import annotations
@@ -71,6 +74,7 @@ class Database:
         self._open = True
         self._pinned: list[View] = []
         self.failure: StorageError | None = None
+        """The error after which all writes are refused, or None."""
         meta = read_metas(disk, fd, path)
         self._file_size = disk.size(fd)
         self.view = View(path, meta, self._map())
@@ -112,6 +116,8 @@ class Database:
                         disk.fdatasync(fd)
             database = Database(disk, path, fd, sync=sync)
             if not read_only and not appends:
+                # The free pages are unknown so far. Until the search, readers record the leaves that they have seen in
+                # `plain_leaves`, so that the search need not read them again.
                 database._freelist = None
                 database.view.plain_leaves = array("I", [0]) * database.view.high_water
                 if not free_pages_later:
@@ -144,6 +150,7 @@ class Database:
 
         Raises: CorruptDatabaseError.
         """
+        # Reading the property does the work.
         assert self.freelist is not None
 
     def _load_freelist(self) -> Freelist:
@@ -206,6 +213,7 @@ class Database:
             mapping = self._map()
         view = View(self.path, tx.meta, mapping)
         view.buckets = tx.buckets
+        # The new view takes over the cache of decoded branch pages, without the pages that the commit has freed.
         branches = old.branches
         old.branches = {}
         for page_id, _ in tx.freed:

@@ -45,8 +45,10 @@ class ContentHasher:
         self._view = view
         self._ignored = ignored
         self._names = sorted(view.buckets, reverse=True)
+        """The buckets that are still to be hashed. The next one is last."""
         self._name = b""
         self._by_items = False
+        """Whether the current bucket has ignored keys, so that its leaves must be hashed item by item."""
         self._pages: Iterator[bytes] = iter(())
 
     def step(self, page_count: int) -> bool:
@@ -129,6 +131,7 @@ def _hash_page(page: bytes, value: int) -> int:
 
 
 def _hash_items(page: bytes, name: bytes, ignored: Set[tuple[bytes, bytes]], value: int) -> int:
+    """Continue the CRC `value` over the items of a leaf of bucket `name`, except the ignored ones."""
     keys, values = decode_leaf(page)
     for key, item, flag in zip(keys, values, leaf_flags(page), strict=True):
         if (name, key) not in ignored:

@@ -33,6 +33,8 @@ class Freed:
 
 
 class Freelist:
+    """The free and pending pages of one open database. A span is a pair of first page and length."""
+
     __slots__ = (
         "_backward",
         "_by_size",
@@ -49,11 +51,13 @@ class Freelist:
         self._forward: dict[int, int] = {}
         self._backward: dict[int, int] = {}
         self._by_size: dict[int, dict[int, None]] = {}
+        """For each length, the first pages of the free spans of that length, as an ordered set."""
         self._sizes: list[int] = []
         self.free_count = 0
         self.pending: list[Freed] = []
         self.readers: list[int] = []  # the txids that open readers see, in no order, repeated
-        # Pages allocated after `_young_since`, the newest open reader: no reader needs their previous content.
+        # The first pages of the spans that were allocated after `_young_since`, the txid of the newest open reader
+        # (-1: none). No open reader sees them, so they need not wait for those readers once they are replaced.
         self._young: set[int] = set()
         self._young_since = -1
 

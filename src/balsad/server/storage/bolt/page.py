@@ -147,7 +147,7 @@ def decode_leaf(page: bytes) -> tuple[list[bytes], list[bytes]]:
 def packed_items(page: bytes) -> tuple[int, tuple[int, ...], tuple[int, ...]]:
     """The offset of a leaf's data (key, value, key, value, ...), the sizes of the keys, and of the values.
 
-    The place is 0 if there are holes between items, which no known writer makes, and -1 if one ends outside the page.
+    The offset is 0 if there are holes between items, which no known writer makes, and -1 if one ends outside the page.
     """
     count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
     if count == 0:

@@ -104,6 +104,7 @@ class LargeLeaves(LeafRun):
             if plain_leaves is not None:
                 plain_leaves[page_id] = length
             if not is_sparse and self.value_sizes[-1] >= SPARSE_BYTES:
+                # The values are so large that read-ahead would be wasted, so request only the starts of the next pages.
                 is_sparse = True
                 for following in reversed(ids):
                     prefetch(self.mapping, following * self._page_size)
@@ -156,6 +157,7 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
     places = _Offsets(page_size, key_size)
     # Pages still to read, by levels of the tree, the next one last.
     levels = [[bucket.root]]
+    # For each of these levels, whether a leaf was found on it. Only then are consecutive pages read together.
     are_leaves = [False]
     pages_left = high_water  # a sound tree has no more pages than the file, so this detects a cycle
     while levels:
@@ -235,7 +237,11 @@ def _leading_leaves(data: bytes, page_id: int, count: int, page_size: int) -> in
 
 
 class _Offsets:
-    """Places of the items of leaves. Leaves with items of the same sizes have the same table, which is cached."""
+    """Finds the offsets of the keys in leaves.
+
+    Leaves whose items have the same sizes have the same element table. So the last table is kept in `_table`, with
+    the offsets of its keys within the page in `_places`, and the sizes of its values in `_value_sizes`.
+    """
 
     __slots__ = ("_key_size", "_page_size", "_places", "_table", "_value_sizes", "are_plain")
 
@@ -270,6 +276,7 @@ class _Offsets:
         return (starts, value_sizes) if is_usual else ([], [])
 
     def _find_buckets(self, data: bytes) -> None:
+        """Clear `are_plain` if one of the leaves in `data` contains a bucket."""
         for base in range(0, len(data), self._page_size):
             first = base + HEADER_SIZE
             end = first + ELEMENT_SIZE * (data[base + COUNT_AT] | data[base + COUNT_HIGH_AT] << 8)

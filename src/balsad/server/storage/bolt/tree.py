@@ -89,12 +89,15 @@ class View:
         self.mapping = mapping
         self.page_size = meta.page_size
         self.high_water = meta.high_water
+        """The number of allocated pages. Every valid page ID is below it."""
         self.txid = meta.txid
         self.branches: dict[int, Branch] = {}
+        """The cache of decoded branch pages, by page ID."""
         self.buckets: dict[bytes, BucketRoot] = {}
         # For pages already read: the length in pages of a leaf without buckets. Kept until the free pages are known.
         self.plain_leaves: array[int] | None = None
         self.buckets_read: set[bytes] = set()
+        """The buckets that `leaf_runs` has read completely."""
         # The leaf that `get` has read last, and how often in a row.
         self._leaf_id = 0
         self._leaf_reads = 0
@@ -287,6 +290,9 @@ class View:
         values: list[bytes],
         depth: int,
     ) -> None:
+        """Append the items of a subtree that are in the range to `keys` and `values`; the last leaf may exceed
+        `limit`.
+        """
         if depth > DEPTH_MAX:
             raise self._too_deep(page_id)
         branch = self.branches.get(page_id)

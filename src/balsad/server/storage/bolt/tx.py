@@ -69,7 +69,11 @@ class Run:
 
 
 class WriteTx:
-    """Builds the pages of the transaction after `view`. There is one at a time, and only it changes the freelist."""
+    """Builds the pages of the transaction after `view`. There is one at a time, and only it changes the freelist.
+
+    The caller uses `update` and then `settle` for each changed bucket, then `seal`, then `encode` until that returns
+    True. `Database.write` takes the result from `writes` and `meta_page`.
+    """
 
     __slots__ = (
         "_fill",
@@ -100,13 +104,17 @@ class WriteTx:
         self.meta = view.meta
         self._freelist = freelist
         self._fill = FILL_DEFAULT
+        """The fraction of a page that a split fills, for the bucket that is being changed."""
         self._leaf_flags = 0
+        """The flags of new leaf elements. They are BUCKET_FLAG once `seal` builds the root bucket."""
         self._merge_below = view.page_size // 4
+        """A page that has shrunk below this many bytes is merged with a neighbour, if they fit."""
         self._to_encode: list[int] = []
 
     # ---- pages
 
     def _allocate(self, count: int) -> int:
+        """Return the first of `count` consecutive pages, from the freelist or else from the end of the file."""
         start = self._freelist.take(count)
         if start == 0:
             start = self.high_water
@@ -142,6 +150,7 @@ class WriteTx:
         return page_id in self.view.branches or self.view.first_page(page_id)[FLAGS_AT] != LEAF
 
     def _level(self, page_id: int) -> int:
+        """Return the height of the subtree at this page; 0 for a leaf."""
         level = 0
         while self._is_branch(page_id):
             page_id = self._branch(page_id).pages[0]
@@ -267,6 +276,8 @@ class WriteTx:
         run = Run(level - 1, [], [])
         child = 0
         while start < end:
+            # `child` is the first child that is not in `run` yet. `at` is the child for the next change, and it gets
+            # the changes from `start` up to `cut`.
             at = bisect_right(child_keys, keys[start], child) - 1
             if at < child:
                 at = child
@@ -279,6 +290,7 @@ class WriteTx:
         if child < child_count:
             run = self._join(run, Run(level - 1, child_keys[child:], child_pages[child:]))
         self._free(page_id)
+        # Too little is left to form a branch of this height, so the caller joins the lower run.
         if run.level < level - 1 or len(run.pages) < 2:
             return run
         packed = self._put_branches(run.keys, run.pages, level)
@@ -287,6 +299,7 @@ class WriteTx:
         return packed
 
     def _apply_to_leaf(self, page_id: int, keys: list[bytes], values: list[bytes | None], start: int, end: int) -> Run:
+        """Apply changes `start` to `end` - 1 to a leaf, and return the leaves that replace it."""
         page = self._page(page_id)
         count = page[COUNT_AT] | page[COUNT_HIGH_AT] << 8
         if self._leaf_flags == 0 and any(leaf_flags(page)):
@@ -445,8 +458,8 @@ class WriteTx:
         root = self._make_root(self._put_leaves(names, values))
         freelist = self.meta.freelist
         if freelist != NO_FREELIST:
-            overflow = self._freelist_pages(freelist)
-            self.freed.append((freelist, overflow))
+            page_count = self._freelist_pages(freelist)
+            self.freed.append((freelist, page_count))
         self.meta = Meta(
             page_size=self.page_size,
             root=root,
@@ -466,6 +479,7 @@ class WriteTx:
         return not self._to_encode
 
     def _freelist_pages(self, page_id: int) -> int:
+        """Return the length in pages of the stored freelist that begins at this page."""
         offset = page_id * self.page_size
         header = self.view.mapping[offset : offset + HEADER_SIZE]
         return page_span(header)

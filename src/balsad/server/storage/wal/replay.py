@@ -113,11 +113,14 @@ class Decoder:
     )
 
     def __init__(self, disk: Disk, segments: list[Segment], *, stop_when_torn: bool = False) -> None:
-        """Segments that are not open (`fd` -1) are opened when they are read."""
+        """Segments that are not open (`fd` -1) are opened when they are read.
+
+        With `stop_when_torn`, a torn last record counts as the end of the log instead of an error.
+        """
         self._disk = disk
         self._segments = segments
         self._stop_when_torn = stop_when_torn
-        self._at = -1
+        self._at = -1  # the position of the current segment in `_segments`; -1 before the first
         self._fd = -1
         self._own_fd = False
         self._buffer = b""
@@ -216,6 +219,7 @@ class Decoder:
         return not any(self._disk.pread(self._fd, SECTOR_BYTES, offset + -offset % SECTOR_BYTES))
 
     def _cut_off(self, reason: str) -> WalError:
+        """Return the error for a file that ends within a frame. Only the last file counts as torn."""
         if self._is_last():
             return WalTornError(self.path, reason, offset=self.offset)
         return WalError(self.path, reason, offset=self.offset)
@@ -227,6 +231,7 @@ class Decoder:
         return error
 
     def _next_segment(self) -> bool:
+        """Move to the start of the next segment; returns False if there is none."""
         if self._is_last():
             return False
         self.close()
@@ -326,6 +331,7 @@ def replay(
                 del entries[place:]
                 entries.append(entry)
             elif place == -1:
+                # The log has the entry at the snapshot's index, so this member took the snapshot itself.
                 is_from_leader = False
         elif kind == STATE:
             hard_state = decoder.hard_state()

@@ -19,7 +19,11 @@ log: Final = logging.getLogger(__name__)
 
 
 class Syncer:
-    """Syncs the log. Without a `choice` always by the helper, if there is one."""
+    """Decides for each sync whether the WAL does it inline or the helper does, and manages the helper.
+
+    `waiter` is the helper, or None. `choice` decides from the durations of recent syncs. Without a `choice`, the
+    helper does all syncs if there is one, and none is started on demand.
+    """
 
     def __init__(
         self, make_waiter: Callable[[], Waiter], clock: Callable[[], float], cpu_wait_s: Callable[[int], float]
@@ -35,6 +39,7 @@ class Syncer:
         self.watch: Callable[[int, bool], None] | None = None
 
     def watch_by(self, watch: Callable[[int, bool], None]) -> None:
+        """Set the `watch` callback, and call it for a helper that already exists."""
         self.watch = watch
         if self.waiter is not None:
             watch(self.waiter.fileno(), True)
@@ -65,7 +70,7 @@ class Syncer:
                 self._start(fd)
 
     def replaces_helper(self, fd: int) -> bool:
-        """Start another helper if this one has ended. That is safe, as no sync is in progress."""
+        """Start another helper if this one has ended, and return whether it had. No sync may be in progress."""
         gone = self.waiter
         if gone is None or not gone.is_gone():
             return False

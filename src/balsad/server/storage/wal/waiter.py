@@ -22,6 +22,7 @@ from balsad.server.storage.errors import StorageError
 
 _PROBES: Final = 5
 _RESPONSE: Final = struct.Struct("<Bid")
+"""The helper's response: the step that failed (an index of _STEPS, or 0), its errno, and the seconds of the sync."""
 _STEPS: Final = ("", "fdatasync", "fdatasync of the next segment", "rename", "fsync of the directory")
 
 

@@ -6,7 +6,8 @@
 
 A batch is encoded into one buffer, written with one call and synced with one fdatasync. When a segment is full, the
 next one is used, which is prepared before: sync the old segment, write and sync the head of the new one (checksum,
-metadata, HardState), then rename it.
+metadata, HardState), then rename it. That is a "cut", as in etcd. On a slow disk a helper process, the "waiter", does
+the syncs and cuts (see `syncer`).
 
 Source: etcd server/wal/wal.go, file_pipeline.go.
 """
@@ -69,8 +70,8 @@ class Wal:
         self._no_sync = self._options.sync == NO_SYNC
         self._syncer = Syncer(self._options.make_waiter, self._clock, self._options.cpu_wait_s)
         self._segments: list[Segment] = []
-        self._decoder: Decoder | None = None
-        self._start = WalSnapshot()
+        self._decoder: Decoder | None = None  # set between `open` and `read_all`
+        self._start = WalSnapshot()  # the point from which `read_all` reads
         self._fd = -1  # of the last segment
         self._offset = 0  # offset of the next record
         self._zeroed = 0  # end of the written part of the segment: records, then zeros
@@ -79,9 +80,9 @@ class Wal:
         self._state = HardState()
         self._last_index = 0
         self._next: Segment | None = None  # the prepared segment
-        self._next_number = 0
-        self._done: Callable[[], None] | None = None
-        # Callbacks for records that the sync in progress covers, and for later ones.
+        self._next_number = 0  # counts prepared segments, which are named 0.tmp and 1.tmp alternately
+        self._done: Callable[[], None] | None = None  # the callback of the save that waits for the helper
+        # Callbacks of `save_snapshot`: for records that the sync in progress covers, and for those written later.
         self._covered: list[Callable[[], None]] = []
         self._uncovered: list[Callable[[], None]] = []
         self._cutting: Segment | None = None  # the segment to which the waiter is moving
@@ -90,7 +91,7 @@ class Wal:
         self.written_bytes = 0
         """Bytes of records written since the log was opened."""
         self.path = path
-        self.failed = self._options.failed
+        self.failed = self._options.failed  # receives the error of a sync that ends after `save` has returned
 
     def on_watch(self, watch: Callable[[int, bool], None]) -> None:
         """Set `watch`, which is called with a `fileno`: True to watch it from now on, False to stop."""
@@ -125,6 +126,7 @@ class Wal:
         return wal
 
     def _begin(self, metadata: bytes) -> None:
+        """Write the first segment under a temporary name, sync it, and rename it."""
         temporary = os.path.join(self.path, "0.tmp")
         segment = Segment(os.path.join(self.path, segment_name(0, 0)), 0, 0)
         segment.fd = open_locked(self._disk, temporary, os.O_RDWR | os.O_CREAT)
@@ -331,6 +333,7 @@ class Wal:
         self._sync()
 
     def _write(self, data: bytes, with_zeros: bool = False) -> None:
+        """Write at the end of the log, without a sync. `with_zeros` allows writing zeros ahead (see _ZEROS_BYTES)."""
         begin = self._offset
         end = begin + len(data)
         zeros = 0
@@ -402,6 +405,7 @@ class Wal:
         if self._syncer.is_starting:
             self._syncer.started(self.path)
             return
+        # No sync is pending, so the descriptor may be readable because the helper has exited.
         if self._done is None and self._syncer.replaces_helper(self._fd):
             return
         try:
@@ -436,6 +440,7 @@ class Wal:
         return self._done is not None
 
     def _sync_uncovered(self) -> None:
+        """Sync inline, and call the callbacks of the snapshot records that no earlier sync has covered."""
         self._sync()
         uncovered, self._uncovered = self._uncovered, []
         for callback in uncovered:
