@@ -127,6 +127,7 @@ class Accepter:
             if self._is_tcp:
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 keep_alive(client, KEEPALIVE_S)
+            # The TLS context finds the socket of its handshake in this context variable.
             ACCEPTED.set(client)
             await self._loop.connect_accepted_socket(self._make_protocol, client, **self._tls)
         except OSError as error:

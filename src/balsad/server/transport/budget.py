@@ -45,6 +45,7 @@ class ClientBudget:
         """For each connection with unread responses: its `sent_bytes`, and since when they have not changed."""
         self._is_polling = False
         self._is_awake = False
+        """Whether `wake` has scheduled a call of `_advance`."""
         self.admission = Admission(self, limit_bytes // 4)
         self.intake = Intake(self, limit_bytes)
 
@@ -70,6 +71,7 @@ class ClientBudget:
             self.keep_polling()
 
     def close(self, connection: ChargedConnection, limit: Limit) -> None:
+        """Abort a connection, and log the limit that it has exceeded."""
         self.limit_log.exceeded(limit, self.limit_bytes, connection.peer_address)
         connection.abort()
 
@@ -144,11 +146,13 @@ class ClientBudget:
         self.intake.advance()
 
     def keep_polling(self) -> None:
+        """Schedule one `_poll` after POLL_S, unless one is scheduled already."""
         if not self._is_polling:
             self._is_polling = True
             self._scheduler().call_at(self.now() + POLL_S, self._poll)
 
     def _poll(self) -> None:
+        """Release expired tickets. While memory is scarce, also close stalled clients and resume waiting streams."""
         self._is_polling = False
         now = self.now()
         if self.admission.poll(now):
@@ -170,5 +174,6 @@ class ClientBudget:
 
 
 def _unsent_bytes(connections: list[ChargedConnection]) -> int:
+    """Return the bytes of the unsent responses. A buffer that several clients share counts only once."""
     counted: set[int] = set()
     return sum([connection.unsent_bytes(counted) for connection in connections])

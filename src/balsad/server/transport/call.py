@@ -57,7 +57,7 @@ def whole_response(stream_id: int, message: bytes) -> bytes:
 MESSAGE_HEAD_SIZE: Final = 5
 # Rough overhead of a block's fields in the size of a header list.
 BLOCK_OVERHEAD: Final = 128
-CROWDED_PIECE_BYTES_MAX: Final = 128 << 10
+CROWDED_PIECE_BYTES_MAX: Final = 128 << 10  # bounds for `send_piece` while memory is scarce
 CROWDED_PIECE_BYTES_MIN: Final = 512
 COMPRESSED_BYTES_MAX: Final = 8 << 20
 
@@ -68,14 +68,14 @@ def _is_compressible(data: bytes | memoryview) -> bool:
 
 
 def _priority_kind(method: Method, message: bytes) -> str:
-    """See `Method.classify`."""
+    """Return the kind of a priority call (see `Method.classify`), or an empty text for any other call."""
     if method.classify is None or len(message) > SMALL_BYTES:
         return ""
     return method.classify(message)
 
 
 class Call(Stream):
-    """A call. The connection calls the `on_` methods; `respond`, `finish`, `end_pieces` or `fail` end it."""
+    """A call. The connection calls the `on_` methods of `Stream`; `respond`, `finish`, `end_pieces`, `fail` end it."""
 
     deadline: float | None = None
     """The client's timeout in seconds, at the start of the call."""
@@ -140,7 +140,7 @@ class Call(Stream):
         self.lane = None
         self.charge = 0
         # Not a default of the class: mypyc would leave it undefined, since StreamHandler is a Protocol.
-        self.handler: StreamHandler | None = None
+        self.handler: StreamHandler | None = None  # the application's side of a streaming call
 
     @property
     def peer_name(self) -> str:
@@ -332,7 +332,7 @@ class Call(Stream):
             self.connection.count_partial(len(data))
             if len(chunks) < self.chunk_need:
                 return
-            if len(chunks) == self.chunk_need > MESSAGE_HEAD_SIZE and not chunks[0]:
+            if len(chunks) == self.chunk_need > MESSAGE_HEAD_SIZE and not chunks[0]:  # the first byte flags compression
                 # One whole message; its length was checked at its start.
                 message = bytes(memoryview(chunks)[MESSAGE_HEAD_SIZE:])
                 self.drop_received()
@@ -352,7 +352,7 @@ class Call(Stream):
                 self._keep(data, pos, MESSAGE_HEAD_SIZE + length)
                 return
             message = data[pos + MESSAGE_HEAD_SIZE : stop]
-            if data[pos]:
+            if data[pos]:  # the message is compressed
                 if data[pos] != 1 or not self.headers.is_gzip:
                     self._refuse_payload(data[pos])
                     return
@@ -408,6 +408,7 @@ class Call(Stream):
         return True
 
     def resume(self) -> None:
+        """Start a call that `_defer` has kept."""
         assert self.headers.method is not None and self.message is not None
         self.drop_received()
         self._serve(self.headers.method, self.message)
@@ -529,7 +530,7 @@ class Call(Stream):
         self.release_retained()
         if self.on_cancel is not None:
             self.release()  # the application stops its work
-        elif self.lane is not None:
+        elif self.lane is not None:  # the work continues, so it stays charged until it ends or its ticket expires
             self.ticket, self.lane = Ticket(self.lane, self.charge), None
         if self.ticket is not None:
             self.ticket.cancel()

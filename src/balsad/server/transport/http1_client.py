@@ -162,7 +162,7 @@ class Dialer:
         return {"sock": connected, **arguments}
 
     async def connect(self, url: Url, protocol: asyncio.Protocol) -> asyncio.Transport:
-        """Make a connection for `protocol`. Raises: DialError."""
+        """Make a connection that calls back an asyncio `protocol`; `open` wraps this in streams. Raises: DialError."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(self.timeout_s):
@@ -332,6 +332,7 @@ class HttpClient:
             reading.cancel()
             await asyncio.wait((reading,))
             if not reading.cancelled():
+                # Retrieve the error, so that asyncio does not log it as unhandled.
                 reading.exception()
 
     def close(self) -> None:
@@ -343,6 +344,7 @@ class HttpClient:
         self._idle.clear()
 
     async def _connect(self, url: Url) -> tuple[ClientConnection, bool]:
+        """Return an idle connection from the pool, or else a new one, and whether it is new."""
         self._drop_expired()
         if idle := self._idle.get(url.text):
             return idle.pop(), False
@@ -370,6 +372,7 @@ class HttpClient:
         return connection
 
     async def _exchange(self, url: Url, connection: ClientConnection, data: bytes, body_bytes_max: int) -> HttpResponse:
+        """Send a request and read its response. Then return the connection to the pool, or close it."""
         response_reader = ResponseReader()
         keep = False
         try:

@@ -54,9 +54,9 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 class Http1Connection:
-    """One client."""
+    """One client. It is an asyncio protocol, and a `ChargedConnection` of the budget (see `protocols`)."""
 
-    is_inner = False
+    is_inner = False  # see `protocols.Connection`; the server's calls to itself use HTTP/2
 
     def __init__(self, server: RpcServer, sink: Sink, *, secure: bool, peer_name: str, peer_address: str) -> None:
         self.server = server
@@ -74,13 +74,13 @@ class Http1Connection:
         self.buffered = b""  # input that is not parsed yet
         self.searched = 0  # bytes of `buffered` that do not have the end of the head
         self.line_seen = False  # whether the request line is complete and checked
-        self.chunked: ChunkedBody | None = None
+        self.chunked: ChunkedBody | None = None  # the decoder of the present body, if that is chunked
         self.body = bytearray()
-        self.body_left = 0
+        self.body_left = 0  # bytes still to come of a body with a Content-Length
         self.request: HttpRequest | None = None
         self.reader: BodyReader | None = None  # gets the body's pieces in place of `body`
         self.may_open_body = False  # whether the handler takes this request before its body is complete
-        self.open_body: OpenBody | None = None
+        self.open_body: OpenBody | None = None  # the body that such a handler reads while it arrives
         self.discard_left = 0  # bytes that are still dropped while LINGERING
         self.answer: Http1Response | None = None  # the responder of the present request
         self.websocket: WebSocket | None = None
@@ -104,7 +104,7 @@ class Http1Connection:
         self.intake = server.budget.intake
         self.awaits_server = False  # whether the intake has throttled it
         self.last_read_at = 0.0
-        self.written_bytes = self.written_at_timer = 0
+        self.written_bytes = self.written_at_timer = 0  # the total output now, and at the last half-close timer
 
     # Events of the event loop.
 
@@ -188,7 +188,7 @@ class Http1Connection:
     def on_timer(self) -> None:
         """Close the connection: a request's head, the rest of a refused one, or a response has taken too long."""
         self.timer_tick = 0
-        if self.awaits_server:
+        if self.awaits_server:  # the server has stopped reading, so the delay is not the client's fault
             self._arm()
         elif isinstance(self.reader, DiscardedBody):
             self.reader.end()
@@ -196,7 +196,7 @@ class Http1Connection:
             if self.state == READING_HEAD and self.buffered:
                 self._exceeded(Limit.HEADER_TIMEOUT, self.limits.http_silence_s or self.limits.http_header_timeout_s)
             self.close()
-        elif self.closing and (self.paused or self.written_bytes > self.written_at_timer):
+        elif self.closing and (self.paused or self.written_bytes > self.written_at_timer):  # still being written
             self.written_at_timer = self.written_bytes
             self.timer_tick = self.server.arm(self, bounds.HALF_CLOSED_S)
         elif self.closing or (len(self.buffered) > bounds.AHEAD_BYTES_MAX and self.answer and self.answer.is_endless):
@@ -204,7 +204,7 @@ class Http1Connection:
 
     # Methods for responses and the server.
 
-    def mark(self) -> None:
+    def mark(self) -> None:  # schedules a `flush` for the end of this iteration
         if not self.in_batch and not self.is_dirty:
             self.is_dirty = True
             self.server.add_dirty(self)
@@ -305,7 +305,7 @@ class Http1Connection:
         self.intake.count_partial(added)
         self.server.hold(added)
 
-    def drain(self) -> None:
+    def drain(self) -> None:  # at shutdown: closes now, or after a finite response in progress
         self.draining = True
         if self.state != RESPONDING or self.answer is None or self.answer.is_endless:
             self.close()
@@ -476,7 +476,7 @@ class Http1Connection:
         if not (self.paused or self.is_waiting or self.awaits_server or is_ahead or self.state == CLOSED):
             self.sink.resume_reading()
 
-    def _read_head(self) -> bool:
+    def _read_head(self) -> bool:  # parses a complete head, if there is one; returns whether to continue
         data = self.buffered
         if not self.line_seen:
             self.line_seen = check_first_line(data, self.is_detected)
@@ -508,7 +508,7 @@ class Http1Connection:
             wanted = self.server.http_begin(request, responder)
             if self.state != READING_BODY:
                 return False
-            if isinstance(wanted, int):
+            if isinstance(wanted, int):  # `http_begin` returns a size limit for the body, or a reader for it
                 body_bytes_max = wanted
             else:
                 self.reader = wanted or self.reader
@@ -549,7 +549,7 @@ class Http1Connection:
             self._serve_open_body()
         return done or has_more
 
-    def _serve_open_body(self) -> None:
+    def _serve_open_body(self) -> None:  # calls the handler with a body that is still arriving
         request, responder, received = self.request, self.answer, bytes(self.body)
         assert request is not None and responder is not None
         self._drop_body()

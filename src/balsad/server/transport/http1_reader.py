@@ -43,9 +43,9 @@ class ResponseReader:
         """Bytes after the end of the response."""
         self._state = _AT_HEAD
         self._head = b""
-        self._left = 0
+        self._left = 0  # the bytes still to come of a body with a Content-Length
         self._chunks: ChunkedBody | None = None
-        self._rest = b""
+        self._rest = b""  # an incomplete line of a chunked body, which waits for more data
 
     @property
     def is_complete(self) -> bool:

@@ -52,7 +52,10 @@ class DiscardedBody:
 
 
 class Http1Response:
-    """The response to one request (an HttpResponder)."""
+    """The response to one request. It implements `HttpResponder` (see `http`).
+
+    A handler calls either `respond`, or `start`, any number of `write` calls and `end`.
+    """
 
     def __init__(self, connection: Http1Connection, head: RequestHead) -> None:
         self.connection = connection
@@ -100,6 +103,7 @@ class Http1Response:
         return self.connection.queued_bytes
 
     def has_capacity(self, most: int) -> bool:
+        """Whether the handler may write more: up to `most` queued bytes, or WRITABLE_MARK while memory is scarce."""
         pending = self.connection.queued_bytes
         return pending <= WRITABLE_MARK or (pending <= most and not self.connection.server.is_crowded)
 
@@ -174,6 +178,7 @@ class Http1Response:
         self.connection.answered(self.keep_alive)
 
     def _head(self, status: int, headers: Mapping[str, str], body: bytes | None, chunked: bool) -> bytes:
+        """Encode the status line and the headers. `body` is None if there is none, or if its length is unknown."""
         lines = [f"HTTP/1.{0 if self.is_old else 1} {status} {reason(status)}"]
         for name in sorted(headers):
             lines.append(f"{name}: {headers[name]}")

@@ -68,7 +68,7 @@ CLOSED: Final = 3
 
 
 class Http2Base:
-    """The part of a connection that its streams use."""
+    """The part of a connection that its streams use: an asyncio protocol, and a `protocols.ChargedConnection`."""
 
     # Attributes that every read uses are adjacent: with ten thousand connections each cache line has to be fetched.
     __slots__ = (  # noqa: RUF023
@@ -156,7 +156,7 @@ class Http2Base:
         self.streams_limit = min(server.limits.streams_max, server.limits.streams_hard_max)
         self.state = AWAITING_PREFACE
         self.buffered = b""
-        self.out: list[Any] = []
+        self.out: list[Any] = []  # frames for the next `flush`
         self.out_is_large = False
         """Whether `out` has pieces that are too large to copy."""
         self.plain_sink = sink if isinstance(sink, PlainSink) else None
@@ -170,8 +170,8 @@ class Http2Base:
         # Streams with bytes to send: with an open window, and without.
         self.waiting: dict[int, Stream] = {}
         self.blocked: dict[int, Stream] = {}
-        self.queued_bytes = 0
-        self.partial_bytes = 0
+        self.queued_bytes = 0  # unsent bytes in the queues of the streams
+        self.partial_bytes = 0  # bytes of incomplete messages and deferred calls
         self.overhead_bytes = 0
         """Bytes of large or incomplete header blocks, and `socket_bytes`."""
         self.socket_bytes = 0
@@ -179,7 +179,7 @@ class Http2Base:
         self.large_headers: dict[int, int] = {}
         """Sizes of large header lists by stream id. Streams that have ended are removed lazily."""
         self.send_window = WINDOW_DEFAULT
-        self.recv_used = 0
+        self.recv_used = 0  # bytes received since the last WINDOW_UPDATE of the connection
         self.peer_initial_window = WINDOW_DEFAULT
         # Limit of how far a stream's window is above the initial one.
         self.surplus_max = 0
@@ -205,8 +205,8 @@ class Http2Base:
         self.last_read_at = 0.0
         self.ping_sent_at = 0.0
         self.ping_outstanding = False
-        self.timer_tick = 0
-        self.draining = False
+        self.timer_tick = 0  # identifies the armed timer; 0 if there is none
+        self.draining = False  # whether `drain` has asked the client to open no more streams
         self.goaway_sent = False
         self.intake = server.budget.intake
         self.is_backlogged = False  # whether the client has so much to read that new calls are deferred
@@ -220,8 +220,8 @@ class Http2Base:
         self.is_throttled = False  # whether the intake has stopped reading
         self.is_loopback: bool = getattr(sink, "is_loopback", False)
         """Whether its calls serve requests that were admitted already; the intake must not delay those."""
-        self.is_inner: bool = getattr(sink, "is_inner", False)
-        self._is_pump_due = False
+        self.is_inner: bool = getattr(sink, "is_inner", False)  # whether the server made it to serve another call
+        self._is_pump_due = False  # whether `_pump_later` is scheduled; to pump is to move queued data to `out`
         self.pumped_bytes = 0  # total that was moved from the streams' queues to `out`
         self.resets = 0  # RST_STREAM frames of the client
 
@@ -282,7 +282,7 @@ class Http2Base:
             # The client does not read the last frames either.
             self.sink.abort()
             return
-        if self.state < OPEN:
+        if self.state < OPEN:  # the client has not completed its handshake in time
             self.abort()
             return
         limits = self.limits

@@ -8,6 +8,9 @@ blocks have equal fields on every connection. So all connections share one dict 
 block's bytes to its Headers. The usual unary request is a known block, then the whole
 message in one DATA frame: it is served without an object of its own.
 
+A connection is "stateless" once its client uses no header table. A "timed" block is one with a grpc-timeout, which is
+cached without that value. The attributes are defined in `http2_base`.
+
 Source: RFC 9113; limits and messages as in grpc-go http2_server.go.
 """
 
@@ -86,6 +89,7 @@ class Http2Connection(Http2Control):
     __slots__ = ()
 
     def data_received(self, data: bytes) -> None:
+        """Process received bytes and write the responses. Empty `data` resumes the frames that were buffered."""
         if self.state == CLOSED:
             return
         self.last_read_at = self.clock()
@@ -290,6 +294,7 @@ class Http2Connection(Http2Control):
         return pos
 
     def _on_frame(self, kind: int, flags: int, stream_id: int, data: bytes, start: int, stop: int) -> None:
+        """Dispatch a frame that no fast path has handled. Its payload is `data[start:stop]`."""
         size = stop - start
         if self.block_stream_id and (kind != frames.CONTINUATION or stream_id != self.block_stream_id):
             raise Http2Error(frames.PROTOCOL_ERROR, "a header block is not continued")
@@ -339,6 +344,7 @@ class Http2Connection(Http2Control):
         self.server.check_budget()
 
     def _add_to_block(self, flags: int, part: bytes) -> None:
+        """Add the payload of a CONTINUATION frame to the header block, and handle the block if it is complete."""
         self.block_parts.append(part)
         self.block_bytes += len(part)
         self.count_overhead(len(part))
@@ -400,6 +406,7 @@ class Http2Connection(Http2Control):
             self.count_large_headers(stream_id, header_bytes)
 
     def _decode(self, block: bytes) -> list[Field]:
+        """Decode a header block with HPACK, and track whether the client uses a header table. Raises: Http2Error."""
         if self.is_stateless and block[:1] in TABLE_SIZES:
             # A client that had emptied its table before it got our settings may use it again.
             self.is_stateless = self.fast_lane = False
@@ -425,6 +432,7 @@ class Http2Connection(Http2Control):
 
     def _open_stream(self, stream_id: int, headers: Headers, timeout_s: float, end_stream: bool) -> None:
         """Begin or refuse a call or an HTTP exchange. `timeout_s` is negative if the client has set none."""
+        # The final GOAWAY has told the client that this stream is not processed.
         if self.draining and self.goaway_sent:
             return
         if len(self.streams) >= self.streams_limit:
@@ -512,6 +520,7 @@ class Http2Connection(Http2Control):
             self.server.remember_timed(block[:pos] + block[pos + 1 + length :], headers)
 
     def _on_data(self, flags: int, stream_id: int, data: bytes, start: int, stop: int) -> None:
+        """Handle a DATA frame: account for it in both receive windows, and pass the payload to its stream."""
         size = stop - start
         self._count_received(size)
         stream = self.streams.get(stream_id)

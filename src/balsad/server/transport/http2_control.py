@@ -1,4 +1,8 @@
-"""Control frames of HTTP/2: settings, windows, pings, resets."""
+"""Control frames of HTTP/2: settings, windows, pings, resets.
+
+Frames that cause work without serving a request are counted by `_count_nuisance`, which closes the connection of a
+client that sends too many. As in grpc-go, each ping that comes too early is a "strike", and a response resets them.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +75,7 @@ class Http2Control(Http2Base):
             self.mark()
 
     def _settings(self) -> bytes:
+        """Return the server's first frames: its SETTINGS, and the update that enlarges the connection's window."""
         limits = self.limits
         settings = [
             (frames.SETTINGS_HEADER_TABLE_SIZE, 0),
@@ -122,6 +127,7 @@ class Http2Control(Http2Base):
                 raise Http2Error(frames.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with settings")
             self._count_nuisance()
             return
+        # A new initial window is checked against every blocked stream, so the cost grows with their number.
         self._count_nuisance(1.0 + len(self.blocked) / 64)
         for key, value in read_settings(payload):
             if key == SETTINGS_INITIAL_WINDOW_SIZE:
@@ -151,6 +157,7 @@ class Http2Control(Http2Base):
             raise Http2Error(frames.PROTOCOL_ERROR, "PING on a stream")
         if flags & FLAG_ACK:
             if payload == DRAIN_PING and self.draining and not self.goaway_sent:
+                # The client has read the first GOAWAY of `drain`, so the final one can name its last stream.
                 self.goaway_sent = True
                 self.out.append(frames.goaway(self.last_stream_id, frames.NO_ERROR, b""))
             self._count_nuisance()

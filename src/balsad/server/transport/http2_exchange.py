@@ -24,7 +24,13 @@ _HOP_BY_HOP = frozenset(("connection", "keep-alive", "proxy-connection", "transf
 
 
 class Http2Exchange(Stream):
-    """One request and its response (an HttpResponder)."""
+    """One request and its response.
+
+    To the connection it is a `Stream`, whose docstrings describe the `on_` methods and the windows. To the HTTP
+    handler it is an `HttpResponder`. The body is normally collected in `body` before the handler is called. For a
+    request that `RpcServer.takes_open_body` accepts, the handler is called at once, and reads `open_body` as it
+    arrives.
+    """
 
     on_close: Callable[[], None] | None = None
     started: bool = False
@@ -94,6 +100,7 @@ class Http2Exchange(Stream):
         )
 
     def _serve(self, request: HttpRequest) -> None:
+        """Pass the request to the server's HTTP handler as soon as it is admitted."""
         connection = self.connection
         self.ticket = connection.server.budget.admission.http_ticket(request)
         if self.ticket is None:
@@ -110,6 +117,7 @@ class Http2Exchange(Stream):
         return self.open_body is not None and self.open_body.is_full
 
     def _refill_window(self) -> None:
+        """Let the client send more, after the handler has read from the open body."""
         if self.connection.is_narrow:
             self.refill_narrow_window()
         elif self.recv_used > NARROW_WINDOW and not (self.recv_closed or self.closed or self.withholds_window()):

@@ -8,6 +8,10 @@
 Incomplete messages alone may fill the budget, and only reading more can free them. So while few complete requests are
 delayed, windows are granted regardless of the total, and one throttled connection at a time is read: the one that holds
 the most, because each further one may add a whole connection window before it completes a request.
+
+The intake is "tight" from the first threshold until the total has fallen to 1/8, and "full" above the second one. A
+connection with small stream windows is "narrowed", a stream that waits for a larger window is "starved", and the one
+connection that is read although the intake is full is "favored".
 """
 
 from __future__ import annotations
@@ -87,6 +91,7 @@ class Intake:
         partial, delayed = self.partial_bytes - partial_before, self.delayed_bytes - delayed_before
         was_favored = connection is self._favored
         if was_favored:
+            # Its turn continues until it completes a request.
             if partial >= 0 and delayed <= 0:
                 return
             self._favored = None

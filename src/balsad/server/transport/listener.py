@@ -1,6 +1,7 @@
 """Listeners: they accept clients, and detect the protocol by the first bytes.
 
     accepted ──(first bytes are an HTTP/2 preface)──> Http2Connection
+        ├─────(the same, if the server has `http2_by`)──> that callback takes over the socket
         ├─────(a TLS hello on a plain listener)──> tls_relay, then FirstBytes again
         └─────(anything else)──> Http1Connection
 
@@ -38,7 +39,11 @@ WRITE_BUFFER_LOW: Final = 64 << 10
 
 
 class FirstBytes(asyncio.Protocol):
-    """Reads until the client's protocol is clear."""
+    """Reads until the client's protocol is clear, and then hands the transport to a connection of that protocol.
+
+    Meanwhile it counts as a connection of the server, so it implements `Connection` (`flush`, `drain`, `abort`) and
+    `Timed` (`on_timer`) of `protocols`. A client that stays silent, or is still here at shutdown, is dropped.
+    """
 
     def __init__(self, server: RpcServer, tls: ServerTls | None, keeper: CertificateKeeper | None = None) -> None:
         """`keeper` has the certificates for clients that use TLS on a plain listener."""
@@ -52,6 +57,7 @@ class FirstBytes(asyncio.Protocol):
         self.transport: Any = None
         self.timer_tick = 0
         self.is_inner = False
+        """Whether the server connects to itself, to serve another call. That is allowed while the server drains."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
@@ -75,6 +81,7 @@ class FirstBytes(asyncio.Protocol):
             return
         is_http2 = data.startswith(PREFACE)
         if not is_http2 and PREFACE.startswith(data):
+            # The bytes so far may still become the HTTP/2 preface.
             self.buffered = data
             return
         self._leave()
@@ -101,8 +108,10 @@ class FirstBytes(asyncio.Protocol):
         connection.data_received(data)
 
     def _start_tls(self, data: bytes, keeper: CertificateKeeper) -> None:
+        """Serve a client that began a TLS handshake on a plain listener: relay it to a new FirstBytes behind TLS."""
         self._leave()
         server = self.server
+        # A relayed client uses three sockets (see `tls_relay`).
         if _sockets_held(server) + 3 > server.limits.connections_max:
             self.transport.abort()
             return

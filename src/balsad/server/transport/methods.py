@@ -47,6 +47,9 @@ class Method:
 
     A unary call changes as few of them as possible: its messages follow from
     the calls, and a call handled by `fast` only counts in `fast_responded`.
+
+    A unary method has a `handler`, and optionally `fast` (see `RpcServer.unary`). A streaming method has a `factory`
+    instead, which makes the handler of each stream.
     """
 
     def __init__(
@@ -297,6 +300,7 @@ class Router:
         return headers, timeout
 
     def _resolve(self, headers: Headers, encoding: bytes) -> None:
+        """Set the method of a valid gRPC request, or a refusal if the method or the encoding is unknown."""
         path = headers.path
         method = self.methods.get(path if path[:1] == "/" else "/" + path)
         if method is None:

@@ -108,8 +108,10 @@ class RpcServer:
         """The tasks that serve calls. After a cancellation they still clean up: a waiter leaves a lock's queue."""
         self.timers = Timers()
         self._dirty: list[Connection] = []
+        """The connections that have output for the next `flush`."""
         self._flush_scheduled = False
         self._timer: Handle | None = None
+        """The event loop's one timer for all of `timers`. It is set for `_timer_at`."""
         self._timer_at = 0.0
         self.budget = budget if budget is not None else ClientBudget(self.limits.held_bytes_max, LimitLog())
         self.limit_log = self.budget.limit_log
@@ -214,6 +216,7 @@ class RpcServer:
             await asyncio.sleep(0)
 
     def _clients(self) -> list[Connection]:
+        """Return the connections, except the inner ones, which the server has made to itself to serve another call."""
         return [connection for connection in self.connections if not connection.is_inner]
 
     def abort(self) -> None:
@@ -286,9 +289,11 @@ class RpcServer:
         return self.held_bytes > self.limits.crowd_bytes
 
     def end_relay(self) -> None:
+        """Record that a client with TLS on a plain listener has gone."""
         self.relays -= 1
 
     def disarm(self, item: Timed, tick: int) -> None:
+        """Cancel a timer; `tick` is the result of `arm`."""
         self.timers.remove(item, tick)
 
     def _forget_headers(self) -> None:

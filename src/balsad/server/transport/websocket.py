@@ -64,6 +64,8 @@ def _close_code(status: int) -> CloseCode:
 
 
 class WebSocket(Http1Response):
+    """One WebSocket. The connection calls `read` for its input, and the handler uses it as an `HttpResponder`."""
+
     def __init__(self, request: HttpRequest, subprotocol: str, on_data: Callable[[HttpRequest], None]) -> None:
         """Accept a request without a `handshake_error`, in place of its responder.
 
@@ -138,6 +140,7 @@ class WebSocket(Http1Response):
         self.connection.read_later()
 
     def _deliver(self) -> None:
+        """Pass the complete messages to the handler unless it is busy, and charge the rest to the budget."""
         body = b""
         if not self._is_busy and not self.closed:
             body = bytes(self._received[: self._complete_bytes])
@@ -151,6 +154,7 @@ class WebSocket(Http1Response):
             self.admit(request, partial(self._on_data, request))
 
     def _disconnect(self) -> None:
+        """End the connection after the closing handshake, or after an invalid frame."""
         connection, error = self.connection, self._protocol.parser_exc
         sent = self._protocol.close_sent
         self.lost("closed by the client" if error is None else str(error))

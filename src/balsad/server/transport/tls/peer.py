@@ -126,7 +126,7 @@ class PeerTls:
         return self._client
 
     def _make_client(self) -> ssl.SSLContext:
-        """Raises: OSError, ValueError."""
+        """Make the context for dialing other members from the current files. Raises: OSError, ValueError."""
 
         def prepare(ssl_context: ssl.SSLContext) -> None:
             limit(ssl_context, self._min_version, self._max_version, self._cipher_suites)
@@ -134,6 +134,7 @@ class PeerTls:
 
         context = dialing_context(self.files.trusted_ca_file, prepare, self._allowed)
         if self._is_self_signed:
+            # With --peer-auto-tls each member signs its own certificate, so there is no CA to verify it against.
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         return context
@@ -215,7 +216,7 @@ def allowed_names(files: TlsConfig) -> AllowedNames | None:
 
 
 def check_pair(files: TlsConfig) -> None:
-    """Raises: StartError."""
+    """Check that the client certificate and its key are either both set or both unset. Raises: StartError."""
     if bool(files.client_cert_file) != bool(files.client_key_file):
         raise StartError(
             "ClientKeyFile and ClientCertFile must both be present or both absent: "
