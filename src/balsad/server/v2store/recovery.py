@@ -8,6 +8,8 @@
 It is parsed in slices, to any depth, so that a hundred thousand nodes do not block requests. The fields of a node must
 be in this order, in which all releases of etcd write them.
 
+The parameter `place` of the helper functions names the position in the JSON, for error messages.
+
 Source: etcd v2store/store.go (Recovery).
 """
 
@@ -161,6 +163,7 @@ class RecoveryJob:
         return SavedStoreError(f"v2 tree: expected a node at character {place}, found {excerpt!r}")
 
     def _read_rest(self, top: Fields) -> None:
+        """Read the fields that follow the root: the index, the version, the event history and the statistics."""
         self._current_index = _number(top, "CurrentIndex", "v2 tree")
         self._version = _number(top, "CurrentVersion", "v2 tree")
         hub = _fields(top.get("WatcherHub", _EMPTY), "WatcherHub")

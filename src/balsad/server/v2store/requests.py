@@ -5,6 +5,9 @@ zero. Two kinds of requests are not applied to the tree here: a member's publish
 attributes and the cluster version are returned as values, and membership writes
 them.
 
+The methods are those of HTTP, plus QGET, a read that goes through the log, and SYNC, which carries the leader's time
+and deletes the keys that have expired by then.
+
 Source: etcd api/etcdserverpb/etcdserver.proto, server/etcdserver/apply_v2.go.
 """
 
@@ -206,6 +209,7 @@ def apply_request(store: Store, request: Request, now_ns: int, expired_max: int 
 
 
 def _put(store: Store, request: Request, now_ns: int) -> Outcome:
+    """Apply a PUT as a create, a compare-and-swap, an update or a set, or return it as a change for membership."""
     refresh = bool(request.refresh)
     compares = bool(request.prev_index or request.prev_value)
     if request.prev_exist is False:

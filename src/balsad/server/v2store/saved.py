@@ -61,11 +61,13 @@ class SaveJob:
         self._open: list[_Directory] = []  # the directories that are being written, the root first
         # The old state of nodes and directories that have changed since the save began.
         self._heads: dict[Node, str] = {}
+        """A head is the JSON of a node without its children (see `_head`)."""
         self._children: dict[Node, dict[str, Node]] = {}
         self._sort: MergeSort[str] | None = None  # sorts the names of the innermost open directory, if they are many
         self._next: Node | None = store.root  # the node to write next
         history = store.hub.history
         self._events = iter(list(history.events))
+        # The JSON that follows the events is built now, so that it shows the state at the start.
         self._history = (
             f'],"Size":{history.size},"Front":{history.front},"Back":{history.back},"Capacity":{history.capacity}}},'
             f'"StartIndex":{history.start_index},"LastIndex":{history.last_index}}}}}'
@@ -133,7 +135,7 @@ class SaveJob:
             return
         parts.append("{")
         if len(children) > _SORTED_AT_ONCE and _sorts_like_bytes(children):
-            # This list is not shared.
+            # The sort gets a copy of the names, because the directory may change meanwhile.
             self._sort = MergeSort(list(children))
             names: Iterator[str] = iter(())
         else:
@@ -150,6 +152,7 @@ class SaveJob:
         return max(1, count // 4)
 
     def _write_next_child(self, directory: _Directory, parts: list[str]) -> None:
+        """Select the directory's next child as the node to write, or end the directory after its last one."""
         name = next(directory.names, None)
         if name is None:
             parts.append("}}")

@@ -49,6 +49,8 @@ _EXPIRES_NS_MIN: Final = 946_684_800_000_000_000
 
 
 class Store:
+    """The tree, with its watchers and statistics. The numbers after V2Error are etcd's codes (see `errors`)."""
+
     def __init__(self, namespaces: tuple[str, ...] = (CLUSTER_NAMESPACE, KEYS_NAMESPACE)) -> None:
         self.version = STORE_VERSION
         self.current_index = 0
@@ -391,6 +393,10 @@ class Store:
         action: str,
         now_ns: int,
     ) -> Event:
+        """Put a new node at `path`, and return its event without notifying watchers. Raises V2Error.
+
+        `replace` allows it to replace a file. `unique` appends the new index to the path.
+        """
         index = self.current_index + 1
         if unique:
             path += f"/{index:020d}"
@@ -459,6 +465,7 @@ class Store:
             heap.remove(node)
 
     def _publish(self, event: Event, refresh: bool) -> None:
+        """Notify the watchers of an event. A refresh, which changes only the TTL, is only added to the history."""
         if refresh:
             event.is_refresh = True
             self.hub.history.add(event)
