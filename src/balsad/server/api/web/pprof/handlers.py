@@ -65,6 +65,7 @@ def pprof_handlers() -> Mapping[str, Handler]:
 
 
 def _index(request: HttpRequest, responder: HttpResponder) -> None:
+    """Serve the profile of `_NAMED` that the rest of the path names, or the HTML list if it names none."""
     name = request.path.removeprefix("/debug/pprof/")
     if name:
         handler = _NAMED.get(name)
@@ -126,6 +127,7 @@ def _threads(name: str, debug: int, responder: HttpResponder) -> None:
 
 
 def _respond_counts(name: str, debug: int, stacks: list[Stack], responder: HttpResponder) -> None:
+    """Respond with the number of occurrences of each stack: as text if `debug` is set, else as a pprof file."""
     if debug:
         _respond_text(responder, count_text(name, stacks))
         return
@@ -137,6 +139,7 @@ def _respond_counts(name: str, debug: int, stacks: list[Stack], responder: HttpR
 
 
 def _contention(name: str, debug: int, responder: HttpResponder) -> None:
+    """Serve the `block` or `mutex` profile, which is always empty."""
     if debug:
         title = "contention" if name == "block" else "mutex"
         sampling = "" if name == "block" else "sampling period=0\n"
@@ -172,6 +175,7 @@ _NAMED: Final[Mapping[str, Callable[[str, int, HttpResponder], None]]] = {
 
 
 def _profile(sampler: CpuSampler, request: HttpRequest, responder: HttpResponder) -> None:
+    """Sample the CPU for ?seconds=, or until the client disconnects. Only one profile can run at a time."""
     seconds = _number(request, "seconds", 0)
     if seconds <= 0:
         seconds = SECONDS
