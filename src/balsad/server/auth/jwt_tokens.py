@@ -97,6 +97,7 @@ class JwtTokens(NoTokens):
         )
 
     def assign(self, username: str, revision: int, *, prefix: str, index: int, now: float, unix_now: float) -> str:
+        """Return a signed token for the user at this auth revision. Raises: UnknownError without a private key."""
         if self._private is None:
             raise UnknownError(VERIFY_ONLY)
         claims = {"exp": int(unix_now + self._ttl_s), "revision": revision, "username": username}
@@ -105,6 +106,7 @@ class JwtTokens(NoTokens):
         return token
 
     def identify(self, token: str, revision: int, *, now: float, unix_now: float) -> Identity | None:
+        """Return the user and auth revision in a token; None if it is forged, expired or malformed."""
         # The revision in the token counts, not the present one.
         claims = self._verified.get(token)
         if claims is None:
