@@ -51,6 +51,7 @@ _WITHOUT_GROUP: Final = ("client_tls.crl_file", "peer_tls.crl_file")
 
 
 def _in_file(flag: Flag) -> bool:
+    """Whether the flag's name is a top-level key of the file. Most TLS flags are keys of a group instead."""
     is_certificate = flag.field.startswith(("client_tls.", "peer_tls."))
     return not is_certificate or flag.field in _WITHOUT_GROUP
 
@@ -99,7 +100,7 @@ _GROUPS: Final[dict[str, tuple[str, str, _Keys]]] = {
     "discovery-config": ("", "DiscoveryConfig", _DISCOVERY_KEYS),
 }
 """By the name of a group: the prefix of its fields, the Go struct that error messages name, and its keys."""
-# The names that etcd's error messages use for these, where they differ.
+# The names that etcd's error messages use for keys, where they differ from the key.
 _NAMES_IN_ERRORS: Final = {
     "advertise-client-urls": "advertise-peer-urls",
     "proxy": "proxyFlag",
@@ -107,6 +108,7 @@ _NAMES_IN_ERRORS: Final = {
 }
 _SIDES: Final = {"client_tls": "client-transport-security", "peer_tls": "peer-transport-security"}
 _READ_AS_FLAGS: Final = (URLS, ORIGINS, HOSTS, PROXY, FALLBACK, LEVEL)
+"""Kinds whose value is a string in the file, which is then parsed like the flag's argument."""
 _VARIABLE: Final = re.compile(r"^(export )?ETCD_[A-Z0-9_]+=", re.MULTILINE)
 
 
@@ -143,6 +145,7 @@ def _read_top(loaded: object, file: ConfigFile) -> None:
 
 
 def _read_key(key: str, value: object, file: ConfigFile) -> None:
+    """Add the settings of one top-level key to `file`, or a warning if the key is unknown."""
     name = key.lower()
     if name in _GROUPS:
         if value is not None:

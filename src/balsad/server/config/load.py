@@ -106,6 +106,7 @@ def load(arguments: list[str], environ: Mapping[str, str], default_host: Default
     except UsageError as problem:
         loaded.exit_code, loaded.stderr = 2, f"{problem}\n{USAGE}"
         return loaded
+    # The server takes no positional arguments.
     if line.words:
         loaded.problem = f"'{line.words[0]}' is not a valid flag"
         return loaded
@@ -136,6 +137,7 @@ def _stage_problem(stage: str, level: str) -> str:
 
 
 def _check_value(name: str, text: str) -> None:
+    """Validate the argument of one flag. Raises: ValueError."""
     FLAGS[name].kind.parse(text)
     if name == "feature-gates":
         try:
@@ -151,6 +153,7 @@ def _last(line: ParsedLine, name: str, default: str) -> str:
 
 
 def _from_file(path: str, loaded: Loaded) -> ServerConfig:
+    """Return the configuration in a file, and add its notes and log settings to `loaded`. Raises: ConfigError."""
     try:
         data = read_small_file(path, SETTINGS_BYTES_MAX)
     except OSError as problem:
@@ -211,8 +214,10 @@ def _from_line(line: ParsedLine, environ: Mapping[str, str], loaded: Loaded) -> 
     changes = _with_gates(changes)
     loaded.log_settings = check_log_settings(_assemble(changes))
     config = _build(changes, cluster_given="initial-cluster" in given)
-    unset = "listen-client-urls" in given and "advertise-client-urls" not in given and not _may_be_proxy(config)
-    check(config, advertise_unset=unset)
+    lacks_advertise_urls = (
+        "listen-client-urls" in given and "advertise-client-urls" not in given and not _may_be_proxy(config)
+    )
+    check(config, advertise_unset=lacks_advertise_urls)
     return config
 
 
