@@ -11,6 +11,9 @@ While authentication is off, tokens are ignored, so an expired token is accepted
 For all requests with the same headers, a token is looked up once a second, and after every change of users or roles:
 such a change makes a new auth revision, which the cached identity does not have.
 
+The cache is in the `Headers` object, which all calls with the same headers share. `headers.user` is None before the
+first lookup, ANONYMOUS if the headers have no token, and otherwise the token's identity, valid until `user_until`.
+
 Source: etcd server/etcdserver/v3_server.go (AuthInfoFromCtx, requireAuthInfo, doSerialize), server/auth/store.go.
 """
 
@@ -163,11 +166,15 @@ class Access:
         return Identity(ROOT, self.auth.revision) if self.auth.enabled else ANONYMOUS
 
     def _token_index(self, call: Call) -> int:
+        """Return the index of the log entry that created the call's token; 0 if there is nothing to wait for."""
         token = token_of(call.headers) if self.auth.enabled else None
         return 0 if token is None else self.auth.tokens.index_of(token)
 
     def _identity(self, call: Call) -> Identity:
-        """Raises: InvalidAuthTokenError, also where the login is not applied here yet."""
+        """Return the caller's identity without waiting, cache it, and set `call.user`.
+
+        Raises: InvalidAuthTokenError, also if the login is not applied on this member yet.
+        """
         headers = call.headers
         who = self.known(headers, call.certificate_name)
         if who is None:
@@ -187,6 +194,7 @@ class Access:
         return who
 
     def _by_certificate(self, name: str | None) -> Identity:
+        """Return the user that a certificate's common name identifies; ANONYMOUS without `--client-cert-auth`."""
         if name is None or not self._client_cert_auth:
             return ANONYMOUS
         who = self._certified.get(name)

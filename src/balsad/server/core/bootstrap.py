@@ -307,6 +307,8 @@ def _resume(files: Files, wal_options: WalOptions) -> Booted:
                 # The last start crashed after it made the log and before it wrote the first entries.
                 hard_state, entries = _write_first_entries(wal, founded, config)
         last_index = entries[-1].index if entries else start.index
+        # A sole member whose damaged log was cut off before the db's index continues from the db. That writes a new
+        # snapshot, so the restart begins again.
         if snapshot_db_if_ahead(files, wal, replay, tree, _empty_cluster(config, cluster_id, member_id), last_index):
             wal.close()
             return _resume(files, wal_options)
@@ -352,7 +354,11 @@ def _resume(files: Files, wal_options: WalOptions) -> Booted:
 def _recover_cluster(
     files: Files, last: LastSnapshot, tree: V2Store, entries: list[Entry], commit: int, ids: tuple[int, int]
 ) -> tuple[ServerConfig, Cluster]:
-    """The members, and the configuration at the level of their version. Raises: StartError, ValueError."""
+    """The members, and the configuration at the level of their version. Raises: StartError, ValueError.
+
+    `entries` are those after the snapshot, `commit` is the log's commit index, and `ids` are the cluster ID and this
+    member's ID.
+    """
     config, backend = files.config, files.backend
     index = consistent_index(backend)
     try:

@@ -87,7 +87,10 @@ class PeerConnector(Peers, Protocol):
 
 
 class Member:
-    """One running member. It listens to the events of its driver and its applier."""
+    """One running member. It listens to the events of its driver and its applier.
+
+    The `on_...` methods implement `DriverListener` and `ApplyListener` of `core/protocols.py`.
+    """
 
     def __init__(
         self,
@@ -378,6 +381,7 @@ class Member:
         self.proposals.note_local_reads()
 
     def on_member_change(self, change: MemberChange) -> None:
+        """A member was added, removed, updated or promoted: adjust the peer links, or leave if it is this one."""
         links, own_id = self.driver.links, self.booted.member_id
         if isinstance(change, MemberRemoved):
             if change.member_id != own_id:
@@ -390,6 +394,7 @@ class Member:
             update_link(change.member.id, change.member.peer_urls)
 
     def on_cluster_version(self, *, is_lower: bool) -> None:
+        """The cluster version was set. After a downgrade (`is_lower`), take a snapshot for the older release."""
         self._follow_storage_version()
         if is_lower:
             self.snapshots.force()
@@ -562,6 +567,7 @@ class Member:
         await hand_over(longest_connected, self.service.move_leader, active_since)
 
     def _watch_wal(self, fileno: int, is_wanted: bool) -> None:
+        """Start or stop watching the descriptor on which the WAL's helper process reports finished syncs."""
         loop = asyncio.get_running_loop()
         if is_wanted:
             loop.add_reader(fileno, self.booted.wal.on_readable)

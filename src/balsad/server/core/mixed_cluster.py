@@ -10,6 +10,9 @@
     a write during a suspended alarm, 3.5            diverges after a restart      refuses it, also without etcd peers
 
 A refusal that depends on the state is made after a linearizable read, so it is as current as the result of an entry.
+
+`hazards` are the bit flags of `kv/hazards.py` for the txns in this table. An alarm is *suspended* if it is raised but
+not enforced when entries are applied (`maintenance/alarms.py`).
 """
 
 from __future__ import annotations
@@ -94,6 +97,8 @@ class MixedClusterChecks:
             if checks is None:
                 propose(raw, who)
                 return
+            # So add an operation that makes every member check the revisions. Concatenated protobuf messages merge,
+            # which appends it to the branches in the entry, too.
             added = txn_of(checks)
             pending.request = Txn(txn.compares, txn.success + added.success, txn.failure + added.failure)
             pending.done = partial(_respond_without_checks, call)
@@ -108,6 +113,7 @@ class MixedClusterChecks:
         self._access.identify(call, identified)
 
     def check_compaction(self, call: Call, revision: int, propose: Callable[[], None]) -> None:
+        """Call `propose` unless the compaction could harm an etcd peer. Only an admin learns why it is refused."""
         store = self._parts.store
 
         def check() -> None:
@@ -147,6 +153,7 @@ class MixedClusterChecks:
         self._when_current(pending.call, check)
 
     def _when_current(self, call: Call, check: Callable[[], None]) -> None:
+        """Call `check` after a linearizable read. A RequestError from either of them ends the call."""
         self._proposals.linearize(unless_refused(call, check))
 
     def _check_raised_alarms(self, needs_space: bool) -> None:
@@ -157,6 +164,7 @@ class MixedClusterChecks:
             raise NoSpaceError
 
     def _refuse(self, refusal: RequestError) -> None:
+        """Raise `refusal`, or CorruptError if that alarm is raised: applying the entry would report the alarm first."""
         self._check_raised_alarms(False)
         raise type(refusal)(refusal.text)  # a new one: its traceback will refer to `refusal`
 
@@ -167,6 +175,7 @@ class MixedClusterChecks:
 
 
 def _respond_without_checks(call: Call, result: Result) -> None:
+    """Respond to a txn without the response to the operation that `check_txn` has added."""
     if isinstance(result, RequestError):
         call.fail(result.code, result.text)
         return

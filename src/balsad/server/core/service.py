@@ -126,7 +126,11 @@ class Service:
             self._propose_txn(call, raw, Pending(0, call, None, LARGE_TXN, request), hazards)
 
     def _propose_txn(self, call: Call, raw: bytes, pending: Pending, hazards: int) -> None:
-        """Propose a txn, unless it is a danger to members that run etcd."""
+        """Propose a txn, unless it is a danger to members that run etcd.
+
+        It is safe if it has no `hazards` and its user certainly may read its ranges. Any other txn goes through
+        `mixed_cluster` first, if there may be such members.
+        """
         who = None if hazards else self.access.known(call.headers, call.certificate_name)
         if who is not None and self.driver.applier.auth.may_read_ranges(who, pending.request):
             call.user = who.username
@@ -155,6 +159,7 @@ class Service:
             pending.identity = who
             pending.id, header = self._ids.next_field(who.fields)
         size = len(raw)
+        # The entry is an InternalRaftRequest: the request's field, then the header. `LAST` is a table of varints.
         data = b"".join((tag, LAST[size] if size < 16384 else uvarint(size), raw, header))
         if self._alarms.is_suspended:
             needs_space = pending.field == PLAIN_PUT or pending.request.cost > 0
@@ -230,6 +235,7 @@ class Service:
         self.access.identify(call, proceed)
 
     def _submit(self, pending: Pending) -> None:
+        """Propose a request. While an alarm is raised but not enforced (`is_suspended`), check the alarms first."""
         if self._alarms.is_suspended and pending.field in REFUSED_WHEN_CORRUPT:
             needs_space = pending.field == "lease_grant"
             self.mixed_cluster.check_alarms(pending, needs_space, partial(self.proposals.submit, pending))

@@ -43,6 +43,7 @@ class AuthApplier:
         self.store = store
         self._lessor = lessor
         self._clock = clock
+        # The handlers of requests that need the role root. They return None for an empty response.
         self._requests: dict[str, Callable[[Any], Message | None]] = {
             "auth_enable": self._enable,
             "auth_disable": self._disable,
@@ -70,6 +71,10 @@ class AuthApplier:
                 self.check_operation(who, operation)
 
     def check_operation(self, who: Identity, operation: Operation) -> None:
+        """Refuse a put, get, range, delete or nested txn for which the user lacks permission.
+
+        A range end of b"" means the single key. Asking for the previous value also needs permission to read.
+        """
         kind, key, end, _, lease, wants_previous, request = operation
         if kind == PUT or kind == KEEP:  # noqa: SIM109 - a tuple would be built each time
             self.store.check_put(who, key)
@@ -132,7 +137,11 @@ class AuthApplier:
     # Users and roles.
 
     def apply(self, field: str, request: Any, who: Identity, *, index: int) -> bytes | None:
-        """The response without its header to a request of this service, None for any other. Raises: RequestError."""
+        """Apply a request of the Auth service; `field` is its name in InternalRaftRequest, `index` its log index.
+
+        Returns the response without its header, or None if the request belongs to another service.
+        Raises: RequestError.
+        """
         handler = self._requests.get(field)
         if handler is not None:
             if field != "auth_status" or not self._level.exposes_auth_status:
@@ -241,6 +250,7 @@ class AuthApplier:
         if not self.store.has_role(who.username, request.role):
             self.store.check_admin(who)
         permissions = self.store.role_permissions(request.role)
+        # `has_new_errors` stands for level 3.6 or later.
         if request.role == ROOT and self._level.has_new_errors:
             permissions = [EVERYTHING]
         return rpc_pb2.AuthRoleGetResponse(perm=permissions)

@@ -96,10 +96,11 @@ class ClusterApplier:
         self._expiry: Iterator[bytes] | None = None
 
     def _is_reflected(self, is_new: bool) -> bool:
+        """Whether the members and versions in memory already include the entry: the last row of the table above."""
         return self._are_members_from_db and not is_new
 
     def apply_request(self, field: str, request: Any, is_new: bool) -> Result | None:
-        """Apply an InternalRaftRequest about the cluster; None for any other request."""
+        """Apply an InternalRaftRequest about the cluster and return an empty response; None for any other request."""
         if field not in _CLUSTER_FIELDS:
             return None
         if self._is_reflected(is_new):
@@ -174,6 +175,8 @@ class ClusterApplier:
         outcome = apply_request(
             self.tree, request, int(self._clock.time() * 1e9), self.expired_at_once if is_new else sys.maxsize
         )
+        # A SYNC is the v2 request that deletes expired keys, and each deletion raises the tree's index by one. If it
+        # has deleted the maximum, more may be due: `take_expiry` hands the rest to the applier.
         if is_new and request.method == "SYNC" and self.tree.current_index - before == self.expired_at_once:
             self._expiry = self._expire(request)
         self.last_v2_failed = isinstance(outcome, (V2Error, RequestError))

@@ -11,7 +11,8 @@ permission, quota.
     `step`           a *long* entry (`long_writes`), one slice in each event-loop iteration
 
 Throughout, `field` names the request's field in InternalRaftRequest, `is_new` means that the backend lacks the entry,
-and `is_awaited` that a client of this member waits for the response.
+and `is_awaited` that a client of this member waits for the response. `waiting` maps request IDs to the `Pending` of
+such clients. An entry that was proposed here may also carry its `Pending` as `entry.context`, which saves decoding it.
 
 Source: etcd server/etcdserver/server.go (applyEntryNormal), apply.go.
 """
@@ -104,7 +105,9 @@ class Applier:
         self.counts = Tally()
         self.long_writes = LongWrites(parts, self.auth, self.counts)
         self._long: LongWrite | None = None
+        """The entry that is being applied in slices, if any."""
         self._entry: Entry | None = None
+        """The entry that `_apply_entry` received last."""
         self._term_before = self.consistent_term
         self.apply_conf_change = apply_conf_change
         self._listener = listener
@@ -115,6 +118,7 @@ class Applier:
         self._slow_s = slow_s
         self._clock = clock.monotonic
         self._reader = WriteReader()
+        """Reads a put or txn from the bytes of an entry, for `_apply_run`."""
 
     def resume_after_snapshot(self, snapshot: Snapshot) -> None:
         """Continue after a snapshot: the backend was replaced, and entries after it are applied next."""
@@ -170,6 +174,7 @@ class Applier:
 
     @property
     def only_requests_wait(self) -> bool:
+        """Whether no change of membership is queued behind a long entry."""
         return self._long is None or self._long.only_requests_wait
 
     def _begin_long(self, work: Work, field: str, pending: Pending | None, began: float) -> None:
@@ -177,6 +182,7 @@ class Applier:
         entry = self._entry
         assert entry is not None and entry.index == self.applied_index
         # It counts as applied only after its last slice.
+        # `_term_before` is the consistent term before `_mark`, which is undone here.
         self.applied_index = self.consistent_index = entry.index - 1
         self.applied_term = self.consistent_term = self._term_before
         self._long = LongWrite(entry, field, work, pending, began)
@@ -189,6 +195,7 @@ class Applier:
             result: Result | None = next(long.work, None)
         except RequestError as refusal:
             result = without_frames(refusal)
+        # An empty result means that more slices follow. None means that the work ended without a response.
         if result == b"":
             return
         self._long = None
@@ -215,8 +222,11 @@ class Applier:
     def _apply_run(self, entries: list[Entry], at: int, waiting: dict[int, Pending]) -> int:
         """Apply the run of puts, or of txns, that starts at `at`; returns the position after it.
 
-        The hot loop of the member. Requests of other members, and those that the leader sent back, are read from the
-        entry's bytes.
+        The run ends at the first entry of another kind, near the quota, or with a long txn. If that is the first entry,
+        `at` is returned unchanged, and the caller uses `_apply_entry`.
+
+        This is the hot loop of the member. Requests of other members, and those that the leader sent back, are read
+        from the entry's bytes.
         """
         read = self._reader.read
         store = self.store
@@ -314,6 +324,7 @@ class Applier:
     # One entry.
 
     def _apply_entry(self, entry: Entry, waiting: dict[int, Pending]) -> None:
+        """Decode one entry of any kind, and pass it to the method that applies that kind."""
         is_new = self._mark(entry)
         self._entry = entry
         if entry.type != ENTRY_NORMAL:
@@ -322,6 +333,7 @@ class Applier:
         carried: Pending | None = entry.context
         entry.context = None
         if carried is not None and carried.request is not None:
+            # This member proposed the entry and still has the decoded request.
             # The request may have timed out meanwhile: it must not get two responses.
             who = carried.identity or ANONYMOUS
             field = carried.field.removeprefix("plain ")
@@ -337,6 +349,8 @@ class Applier:
             return
         if not is_new and data[0] in _IN_THE_BACKEND:
             return  # A request that still waits for this entry times out, as in etcd.
+        # `originals` is set only for an entry that had to be decoded leniently. It has the invalid strings, which
+        # `with_originals` puts back.
         originals: Originals | None = None
         try:
             request = raft_internal_pb2.InternalRaftRequest.FromString(data)
@@ -357,6 +371,7 @@ class Applier:
             with recursion_limit_for(data):
                 self._apply_request("txn", txn_of(request.txn), who, is_new, pending)
             return
+        # Besides the header and ID, one field is set: the request.
         for descriptor, message in request.ListFields():
             field = descriptor.name
             if field in ("header", "ID"):
@@ -378,6 +393,11 @@ class Applier:
             return
 
     def _apply_request(self, field: str, request: Any, who: Identity, is_new: bool, pending: Pending | None) -> None:
+        """Apply a decoded v3 request, or begin it as a long write. Then record its duration and resolve `pending`.
+
+        For LARGE_TXN, `request` is a Txn if this member proposed it, and otherwise a TxnRequest that is not converted
+        yet. A refusal for lack of space is sent only after the alarm NOSPACE was raised.
+        """
         result: Result | None
         began = self._clock()
         if field == LARGE_TXN:
@@ -386,6 +406,7 @@ class Applier:
             if is_new and not self._may_refuse and len(entry.data) * COST_MAX < self.quota.bytes_left:
                 self._begin_long(self.long_writes.txn(request, who, pending is not None), "txn", pending, began)
                 return
+            # The txn is replayed, or an alarm or the quota may refuse it: treat it like any other txn.
             field, request = "txn", request if isinstance(request, Txn) else txn_in(request)
         try:
             if is_new and not self.alarms.corrupt:
@@ -414,6 +435,7 @@ class Applier:
         pending.resolve(result)
 
     def _is_long_txn(self, txn: Txn) -> bool:
+        """Whether to apply a txn in slices: it touches many keys, and neither the quota nor NOSPACE refuses it."""
         quota = self.quota
         return (
             txn.may_scan
@@ -423,6 +445,10 @@ class Applier:
         )
 
     def _dispatch(self, field: str, request: Any, who: Identity, is_new: bool, is_awaited: bool) -> Result | None:
+        """Apply a request in one step and return its result; None if the backend holds its effect already.
+
+        A refusal may be returned or raised, as a RequestError.
+        """
         cluster_effect = self.cluster.apply_request(field, request, is_new)
         if cluster_effect is not None:
             return cluster_effect
@@ -454,6 +480,10 @@ class Applier:
         return UnknownError(f"etcdserver: request {field} is not served by this member")
 
     # Key-value requests.
+
+    # A put, txn or lease grant that exceeds this member's quota is still applied, because the other members may have
+    # space, and all must have the same data. Only its response becomes NoSpaceError. A request is skipped only if it
+    # `is_barred` by the alarm, which all members see at the same position in the log.
 
     def _put(self, put: Operation, who: Identity) -> Result:
         cost = put_cost(put)

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 KEYS_MIN: Final = 5000
 """A write of this many keys is long; fewer take less than 10 ms."""
 AT_ONCE: Final = 4000
+"""The number of keys that one slice deletes."""
 
 PREVIOUS_BYTES_AT_ONCE: Final = 4 << 20
 _ROW_BYTES: Final = 2048
@@ -70,9 +71,11 @@ class LongWrite:
 
     @property
     def only_requests_wait(self) -> bool:
+        """Whether none of the waiting entries is a change of membership."""
         return all(entry.type == EntryType.NORMAL for entry in self.rest)
 
     def queue(self, entries: list[Entry]) -> None:
+        """Add those of `entries` to `rest` that come after the long entry and are not queued yet."""
         known = self.rest[-1].index if self.rest else self.entry.index
         self.rest += [entry for entry in entries if entry.index > known]
 
@@ -104,12 +107,15 @@ class LongWrites:
         )
 
     def is_long_txn(self, txn: Txn) -> bool:
-        """Whether the txn must be applied in slices. Adds its keys, of all branches, to `batch_keys`."""
+        """Whether the txn must be applied in slices. Adds its keys, of all branches, to `batch_keys`.
+
+        It visits the nested txns one depth at a time. A txn that is deeper than _DEPTH_MAX is never long.
+        """
         keys = 0
-        level = [txn]
+        txns_at_depth = [txn]
         for _ in range(_DEPTH_MAX):
             nested: list[Txn] = []
-            for inner in level:
+            for inner in txns_at_depth:
                 for compare in inner.compares:
                     _, _, key, _, _, end = compare
                     keys += self._cost(key, end, reads_values(compare))
@@ -122,7 +128,7 @@ class LongWrites:
                         nested.append(request)
             if not nested:
                 return self._exceeds(keys, self.txn_keys_min)
-            level = nested
+            txns_at_depth = nested
         return False
 
     def _exceeds(self, keys: int, keys_min: int) -> bool:
@@ -137,6 +143,7 @@ class LongWrites:
         return self._store.index.count(key, end) * (self._value_cost() if with_values else 1)
 
     def _range_cost(self, request: rpc_pb2.RangeRequest) -> int:
+        """Estimate the work for a range in a txn, in keys with small values."""
         store = self._store
         if request.revision > 0:
             return store.size_of(request.key, request.range_end, 1) * self._value_cost()
@@ -168,6 +175,7 @@ class LongWrites:
         return None
 
     def _revoke(self, lease: Lease, who: Identity) -> Work:
+        """Check in slices that the user may write every key of the lease, then revoke it. Raises: RequestError."""
         users = self._auth.store
         if users.enabled and not users.is_admin(who):
             for count, key in enumerate(lease.keys, 1):
@@ -192,6 +200,7 @@ def delete_range(
     write = store.write_apart()
     lessor.begin_long_write()
     response = BytesIO()
+    # The revision and the count are known in advance, so the previous values can be appended slice by slice.
     response.write(delete_response(header.at(store.current_revision + 1), store.index.count(key, end), ()))
     while True:
         count = at_once

@@ -141,13 +141,15 @@ def apply(
     operations = txn.success if succeeded else txn.failure
     if compared < 0:
         compared = -compared
+    # `flat` lists every operation that will run, including those of nested txns. The positions in an operation are: 0
+    # kind, 1 key, 4 lease, 5 prev_kv, 6 detail (for a PUT its size, for a RANGE its request).
     flat = operations
     if not txn.is_flat:
         flat = []
-        operations, inner = _choose(store, operations, flat)
-        compared += inner
+        operations, nested_compared = _choose(store, operations, flat)
+        compared += nested_compared
     # Check and count all operations first, so that a refused txn changes nothing.
-    puts = deletes = previous = put_bytes = 0
+    puts = deletes = previous_reads = put_bytes = 0
     for operation in flat:
         kind = operation[0]
         if kind == PUT:
@@ -166,19 +168,20 @@ def apply(
             # Counts twice: the put, and the read of the value or lease that it keeps.
             puts += 1
             compared += 1
-            previous += 1
+            previous_reads += 1
             continue
         else:
             continue
         if operation[5]:
-            previous += 1
+            previous_reads += 1
+    # The remaining operations are reads, which may name a revision that is not available.
     if len(flat) > puts + deletes:
         _check_revisions(store, flat)
         if not is_awaited:
             operations = [operation for operation in operations if operation[0] != GET and operation[0] != RANGE]
     # The same as two calls of `tally.add`. Compares read the state before, which counts as a txn of its own.
-    done = len(flat) + previous
-    tally.ranges += compared + done - puts - deletes
+    accesses = len(flat) + previous_reads
+    tally.ranges += compared + accesses - puts - deletes
     if puts:
         tally.puts += puts
         tally.put_bytes += put_bytes
@@ -186,7 +189,7 @@ def apply(
         tally.deletes += deletes
     if compared > 1:
         tally.txns += 1
-    if done > 1:
+    if accesses > 1:
         tally.txns += 1
     # Run them. A flat txn with at most one put, the usual case, needs no `WriteTxn`.
     parts = [b""]  # The first part becomes the head, once the revision is known.
@@ -383,6 +386,7 @@ def _choose(store: Store, operations: list[Operation], flat: list[Operation]) ->
 
 
 def _check_revisions(store: Store, operations: list[Operation]) -> None:
+    """Check that every revision that a range names can be read. Raises: CompactedError, FutureRevError."""
     for operation in operations:
         if operation[0] == RANGE:
             revision = operation[6].revision
@@ -391,6 +395,7 @@ def _check_revisions(store: Store, operations: list[Operation]) -> None:
 
 
 def _read_all(view: Store, operations: list[Operation], inner: bytes, parts: list[bytes]) -> None:
+    """Run gets and ranges, and append their responses to `parts`. `inner` is the header of each get's response."""
     for operation in operations:
         if operation[0] == GET:
             kv = view.get(operation[1])
@@ -417,7 +422,12 @@ def _put_one(store: Store, operations: list[Operation], parts: list[bytes]) -> N
 
 
 def _write_all(store: Store, txn: WriteTxn, operations: list[Operation], parts: list[bytes], tally: Tally) -> None:
-    """Run any operations at one revision. With `store.is_apart`, ranges run in slices, so other requests get a turn."""
+    """Run any operations at one revision, and append their responses to `parts`.
+
+    `store.is_apart` is set during a long write, which readers do not see yet. Ranges then run in slices, so that other
+    requests are served meanwhile.
+    """
+    # `inner` caches the response header for `revision`; it is empty until the first put.
     revision = -1
     inner = b""
     for operation in operations:
@@ -458,6 +468,7 @@ def _write_all(store: Store, txn: WriteTxn, operations: list[Operation], parts: 
 
 
 def _add_parts(parts: list[bytes], tag: int, response: list[bytes]) -> None:
+    """Append a response that is given in pieces, as a ResponseOp of the kind `tag`."""
     parts.append(response_head(tag, sum(map(len, response))))
     parts += response
 

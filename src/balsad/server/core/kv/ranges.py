@@ -1,4 +1,7 @@
-"""Range responses: a RangeRequest's filters, order and limit, applied to the keys that mvcc found."""
+"""Range responses: a RangeRequest's filters, order and limit, applied to the keys that mvcc found.
+
+Throughout, `kvs` are encoded KeyValues, and `metas` has the KeyMeta of each of them at the same position.
+"""
 
 from __future__ import annotations
 

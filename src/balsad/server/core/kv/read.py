@@ -11,6 +11,10 @@ member reads the same from them, and they go into the log unchanged.
 The result equals `put_of(PutRequest.FromString(raw))` or `txn_of(TxnRequest.FromString(raw))`, only faster.
 `requests.Operation` has the table of the seven fields of an operation.
 
+In the helpers, `raw` is the whole request, `pos` the offset of the next unread byte, and `stop` the offset at which the
+current message ends. They return None for a form that is not canonical; the caller then uses protobuf. A length below
+128 has one byte and is read inline; `_number` reads the others.
+
 Source: etcd api/etcdserverpb/rpc.proto.
 """
 
@@ -142,6 +146,7 @@ def read_get(raw: bytes) -> bytes:
     size = len(raw)
     if size > 2 and raw[0] == _KEY:
         end = raw[1] + 2
+        # The key's length must fit into one byte: at most 127, after the two bytes of tag and length.
         if end < 130 and (end == size or (size - end <= 4 and raw[end:] in _GET_OPTIONS)):
             return raw[2:end]
     return b""
@@ -187,6 +192,7 @@ def _number(data: bytes, pos: int) -> tuple[int, int]:
 
 
 def _compare(raw: bytes, pos: int, stop: int) -> Compare | None:
+    """Read the Compare in `raw[pos:stop]`."""
     # Reading may run past `stop` into the next field; then the offset at the end differs from `stop`, and the result is
     # None.
     result = target = 0
@@ -242,6 +248,7 @@ def _compare(raw: bytes, pos: int, stop: int) -> Compare | None:
 
 
 def _operation(raw: bytes, pos: int, stop: int, depth: int) -> Operation | None:
+    """Read the RequestOp in `raw[pos:stop]`. `depth` is the number of txns around its txn."""
     kind = raw[pos]
     start = pos + 2
     size = raw[pos + 1]
@@ -317,6 +324,7 @@ def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Opera
 
 
 def _delete(raw: bytes, key: bytes, pos: int, stop: int) -> Operation | None:
+    """Read the rest of a DeleteRangeRequest, whose key ends at `pos`."""
     end = b""
     wants_previous = False
     if pos < stop and raw[pos] == _DELETE_END:

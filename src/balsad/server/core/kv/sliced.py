@@ -32,6 +32,7 @@ def scan(store: Store, key: bytes, end: bytes, revision: int) -> Iterator[tuple[
     end = end or key + b"\0"
     is_last = False
     while not is_last:
+        # The newest state is in `index.live`. An older revision needs each key's history.
         if revision >= store.head:
             keys = index.keys(key, end, KEYS_AT_ONCE)
             metas = list(map(index.live.__getitem__, keys))
@@ -93,6 +94,7 @@ def read_range(store: Store, txn: WriteTxn, request: rpc_pb2.RangeRequest) -> li
             keys += found_keys
             metas += found_metas
         elif revision >= store.head:
+            # No more rows are needed, and the index can count its live keys without a scan.
             count = store.index.count(request.key, request.range_end)
             break
     if limit:

@@ -115,6 +115,7 @@ class Driver:
         self.is_removed = booted.cluster.is_removed
         self._election_timeout_s = config.election_timeout_s
         self.led_since = 0.0
+        """When the current leader, which may be another member, became known."""
         self.leader_lost_at = float("-inf")
         self._tick_s = config.tick_s
         self._ticked_at = clock.monotonic()
@@ -134,7 +135,7 @@ class Driver:
         self._are_few = False  # whether few requests are in progress
         self._saving: Ready | None = None  # the Ready that is being written to the WAL
         self._in_save = False  # whether `_work` itself continues after the save
-        self._after_save: list[Callable[[], None]] = []
+        self._after_save: list[Callable[[], None]] = []  # the actions that `between_saves` has deferred
         self.steps = ApplySteps(applier, self.waiting, applied=self._notify_applied, flush=flush, failed=self._give_up)
         self._stopped = False
 
@@ -179,6 +180,7 @@ class Driver:
         self._propose_changes()
 
     def _propose_changes(self) -> None:
+        """Propose the waiting changes of membership that have not timed out. Keep those that raft drops for a retry."""
         changes, self._changes = self._changes, []
         for change, pending in changes:
             if pending.id not in self.waiting:
@@ -268,22 +270,28 @@ class Driver:
         return not self.leader and self._clock.monotonic() - self.leader_lost_at < self._election_timeout_s
 
     def _time_out(self) -> None:
+        """Fail the requests that are older than the request timeout, each with an error that names the likely cause."""
         late = overdue(self.waiting, self._clock.monotonic() - self._request_timeout_s)
         if not late:
             return
         remote_leader = self.leader if not self.is_leader else 0
-        since = self.links.active_since(remote_leader) if remote_leader else None
-        held = {entry.context.id for entry in self._inbox.entries} | {pending.id for _, pending in self._changes}
+        active_since = self.links.active_since(remote_leader) if remote_leader else None
+        unproposed = {entry.context.id for entry in self._inbox.entries} | {pending.id for _, pending in self._changes}
         for pending in late:
             del self.waiting[pending.id]
-            is_held = pending.id in held
-            pending.resolve(why_late(pending.born, self.led_since, self._election_timeout_s, since, is_held))
+            is_unproposed = pending.id in unproposed
+            pending.resolve(
+                why_late(pending.born, self.led_since, self._election_timeout_s, active_since, is_unproposed)
+            )
         self.proposals_failed += len(late)
         self._inbox.retain(self.waiting)
         self.flush()
 
     def on_gone(self, member_id: int) -> None:
-        """Handle the exit of a member's process. If it was the leader, elect a new one before the timeout."""
+        """Handle the exit of a member's process. If it was the leader, elect a new one before the timeout.
+
+        The followers stand one after the other: `turn` is the number of ticks that this one waits.
+        """
         if self._stopped or member_id != self.leader:
             return
         node = self.node
@@ -361,6 +369,7 @@ class Driver:
                 self.wake()
                 break
         self.flush()
+        # A light load has all its responses. Keep the loop awake briefly, as the next request may follow at once.
         if self._are_few and not self.waiting:
             self._are_few = False
             now = self._clock.monotonic()
@@ -462,6 +471,7 @@ class Driver:
         return self._stopped
 
     def _on_saved(self) -> None:
+        """Handle the end of a WAL write. Unless `_work` is still running, finish the Ready and resume the work."""
         ready = self._saving
         self._saving = None
         if self._in_save or ready is None or self._stopped:
@@ -523,6 +533,7 @@ class Driver:
             self.links.send(outgoing)
 
     def _update_leader(self, leader: int, term: int) -> None:
+        """Record the leader (0: none), and notify the waiting reads and the listener."""
         if leader != self.leader:
             raft_log.info(leader_sentence(self.member_id, self.leader, leader, term))
             if leader:

@@ -49,6 +49,8 @@ class _Round:
 
 
 class ReadIndex:
+    """The waiting linearizable reads of one member. Each is in `_gathering`, `_round` or `_confirmed`."""
+
     def __init__(
         self, node: ReadIndexRequester, request_ids: RequestIds, *, timeout_s: float, wake: Callable[[], None]
     ) -> None:
@@ -64,15 +66,18 @@ class ReadIndex:
         """Whether reads may wait for `ask`."""
         self.confirmed_at = float("-inf")
         """The latest time at which, as a quorum has confirmed since, the leader had no successor."""
-        self.slow = 0
-        self.failed = 0
+        self.slow = 0  # requests that were repeated, for the metrics
+        self.failed = 0  # reads that were refused, for the metrics
 
     @property
     def is_idle(self) -> bool:
         return self._round is None and not self._gathering and not self._confirmed
 
     def read(self, done: ReadDone, now: float, needs_applied: bool = True) -> None:
-        """Call `done(None)` as soon as a local read sees every write that was acknowledged before this call."""
+        """Call `done(None)` as soon as a local read sees every write that was acknowledged before this call.
+
+        Without `needs_applied`, `done` is called as soon as the quorum has confirmed the leader.
+        """
         self._gathering.append((now + self._timeout_s, done, needs_applied))
         if self._round is None and not self.is_due:
             self.is_due = True
@@ -97,6 +102,7 @@ class ReadIndex:
         self.is_due = bool(self._gathering)
 
     def on_read_states(self, states: list[ReadState]) -> None:
+        """Handle raft's responses: finish the round's reads, or let them wait until the confirmed index is applied."""
         for state in states:
             current = self._round
             if current is None or state.context not in current.contexts:

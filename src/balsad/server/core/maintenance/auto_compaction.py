@@ -84,7 +84,8 @@ class PeriodicCompaction(AutoCompaction):
         # One more than fits into the period: with the newest sample, the oldest one is a whole period old.
         self._samples_max: Final = round(period_s / self.interval_s) + 1
         self._samples: deque[int] = deque(maxlen=self._samples_max)
-        self._wait_s = period_s
+        self._wait_s = period_s  # the time between compactions: the whole period at first, then `_every_s`
+        # The time and revision of the last compaction, and of the one before it, to which `failed` reverts.
         self._last_success = 0.0
         self._success_before = 0.0
         self._last_revision = 0

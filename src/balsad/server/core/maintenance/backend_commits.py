@@ -32,6 +32,13 @@ POSTPONED_INTERVALS_MAX: Final = 5
 
 
 class BackendCommits:
+    """Schedules and runs the commits of the backend, one at a time.
+
+        _arm --> timer, or a request --> _begin --> _step (builds pages) ... --> _flushed --> _end --> _arm
+
+    `_job` is the commit in progress. `hold` suspends this cycle, and `halt` ends it.
+    """
+
     def __init__(
         self,
         backend: Backend,
@@ -74,8 +81,9 @@ class BackendCommits:
         self.stalls = 0
         """Number of times that the budget was full."""
         self.may_postpone: Callable[[], bool] = lambda: False
-        self._armed_at = 0.0
-        self._written_at = float("-inf")
+        """Whether commits may be postponed now. The member replaces this function at its start."""
+        self._armed_at = 0.0  # when the wait for the next commit began
+        self._written_at = float("-inf")  # the time of the last batch that left changes pending
         self._arm()
 
     def limit(self, bytes_max: int, put_bytes: Callable[[], int], on_full: Callable[[bool], None]) -> None:
@@ -109,6 +117,7 @@ class BackendCommits:
             self._timer = self._loop.call_later(self._interval_s, self._on_timer)
 
     def _on_timer(self) -> None:
+        """Begin a commit, or postpone it while a light load of writes continues."""
         interval_s = self._interval_s
         due = min(self._written_at + interval_s, self._armed_at + POSTPONED_INTERVALS_MAX * interval_s)
         delay_s = due - self._loop.time()
@@ -182,6 +191,7 @@ class BackendCommits:
             self._begin()
 
     def _begin(self) -> None:
+        """Take the pending changes as a new commit. If there are none, call the waiting callbacks at once."""
         self._timer = None
         if self._job is not None or self._held or self._stopped:
             return
@@ -207,6 +217,7 @@ class BackendCommits:
         self._loop.call_soon(self._step)
 
     def _step(self) -> None:
+        """Build one slice of the commit's pages. After the last slice, write them in a thread."""
         job = self._job
         if job is None:
             return
@@ -236,10 +247,12 @@ class BackendCommits:
                 error = finish_error
             else:
                 if job.is_large:
+                    # Free its memory in slices.
                     self._disposal.take(job)
         self._end(error)
 
     def _end(self, error: BaseException | None) -> None:
+        """Report the commit's failure, or call its callbacks and schedule the next commit."""
         was_empty = self._job is None
         self._job = None
         self._idle.set()

@@ -122,6 +122,7 @@ class CorruptionChecks:
             self._in_progress.discard(compare)
 
     async def _compare_all(self) -> None:
+        """Run the periodic check, and raise the alarm for the first member that `_suspect` finds."""
         before = await hash_in_slices(self._store)
         is_empty = not self._store.index.any_undeleted_at(before.revision)
         responses = [
@@ -145,9 +146,9 @@ class CorruptionChecks:
     def _without_passing_hashes(
         self, own: HashResult, responses: list[tuple[Member, HashKv]]
     ) -> list[tuple[Member, HashKv]]:
-        """The responses without differing hashes that the previous check did not get too.
+        """Leave out each response with a different hash, unless the previous check got the same response.
 
-        At a revision without keys etcd hashes all rows in its file, so its hash changes while it compacts.
+        At a revision without keys etcd hashes all rows in its file, so its hash differs temporarily while it compacts.
         """
         previous, self._previous_responses = self._previous_responses, {peer.id: got for peer, got in responses}
         return [
@@ -174,26 +175,27 @@ class CorruptionChecks:
             responses = await self._ask_all(own.revision)
             if not responses:
                 break
-            same = [
+            # Only hashes with the same compact revision cover the same rows.
+            comparable = [
                 (peer.id, response.hash)
                 for peer, response in responses
                 if not isinstance(response, Exception) and response.compact_revision == own.compact_revision
             ]
-            suspects = minority([(self._cluster.local_id, own.hash), *same], len(responses) + 1)
+            suspects = minority([(self._cluster.local_id, own.hash), *comparable], len(responses) + 1)
             lacks_quorum = suspects == [0]
-            lacks_responses = len(same) < len(responses)
+            lacks_responses = len(comparable) < len(responses)
             if lacks_quorum and lacks_responses and own.revision != self._doubted_revision:
                 # A member's compaction may not be finished yet: try again in a minute. (etcd does not wait.)
                 self._doubted_revision = own.revision
                 return checked
             if suspects:
                 fields = {"revision": own.revision, "leader-hash": own.hash}
-                others = {format_id(peer_id): peer_hash for peer_id, peer_hash in same}
+                others = {format_id(peer_id): peer_hash for peer_id, peer_hash in comparable}
                 log.error("Detected compaction hash mismatch", extra={**fields, "peer-hashes": others})
                 for member_id in suspects:
                     self._raise(member_id)
                 return checked
-            if len(same) == len(responses):
+            if len(comparable) == len(responses):
                 log.info("successfully checked hash on whole cluster", extra={"revision": own.revision})
                 self._checked_revision = own.revision
                 return checked
@@ -250,7 +252,10 @@ def minority(hashes: list[tuple[int, int]], member_count: int) -> list[int]:
 
 
 def _suspect(own_id: int, before: HashResult, after: HashResult, responses: list[tuple[Member, HashKv]]) -> int | None:
-    """The id of the member whose data is corrupt, or None."""
+    """The id of the member whose data is corrupt, or None.
+
+    `before` and `after` are the leader's own hashes from before and after it asked the peers.
+    """
     same_place = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
     if same_place and before.hash != after.hash:
         log.warning("found hash mismatch", extra={"hash-1": before.hash, "hash-2": after.hash})

@@ -48,7 +48,8 @@ class Defrags:
         self._loop = asyncio.get_running_loop()
         self._job: DefragJob | None = None
         self._waiting: deque[tuple[Callable[[], None], Callable[[str], None]]] = deque()
-        self._holds = False
+        """The `done` and `failed` callbacks of each request. The first request is in progress."""
+        self._holds = False  # whether the commits of the backend are held back for the switch
         self._flushed: asyncio.Future[None] | None = None
         self._stopped = False
 
@@ -94,8 +95,10 @@ class Defrags:
             self._end(error)
 
     def _continue(self, job: DefragJob, following: Next) -> None:
+        """Do what the job needs next: another slice, disk work in a thread, the switch of the files, or the end."""
         if following is Next.SWITCH:
             if not self._holds:
+                # The files can be switched only between commits. `_step` runs again once none is in progress.
                 self._holds = True
                 self._commits.hold(self._step)
                 return
@@ -120,6 +123,7 @@ class Defrags:
             self._step()
 
     def _end(self, error: BaseException | None) -> None:
+        """Finish the first request and begin the next. A StorageError fails the request, any other error the member."""
         job, self._job = self._job, None
         if job is not None:
             job.close()

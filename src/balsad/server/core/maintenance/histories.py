@@ -69,8 +69,10 @@ class HistoryCheck:
         return bool(leader) and leader not in self._compared and self._store.current_revision > 1
 
     async def compare(self) -> None:
-        """Compare with the leader, or as the leader with all others. Members that cannot respond yet are asked
-        again.
+        """Compare with the leader, or as the leader with all other voters.
+
+        This is one try. The comparison is finished once every peer has matched or was reported. Until then `is_due`
+        asks for further tries.
         """
         leader, own_id = self._driver.leader, self._booted.member_id
         if not self._is_restored and self._booted.backend.size_in_use > _LARGE_BYTES:
@@ -100,6 +102,7 @@ class HistoryCheck:
             self._checks_to_skip = min(2 ** (self._tries - _TRIES), _SKIPPED_CHECKS_MAX)
 
     async def _compare_with(self, peer: ClusterMember, own: HashResult) -> None:
+        """Add the peer to `_matched`, or report it. Do neither if it cannot give a comparable hash now."""
         try:
             peer_hash = await self._ask(peer, own.revision)
         except FutureRevError:
@@ -133,12 +136,16 @@ class HistoryCheck:
 
 def _is_restored(booted: Booted, store: Store) -> bool:
     """Whether the store has keys of a backup, which no entry of the log has written."""
+    # A restored log begins with one entry per member, and has nothing else before the first start.
     founding = len(booted.cluster.members())
     return not booted.is_new and booted.log_storage.last_index() <= founding and store.current_revision > 1
 
 
 def check_snapshot(own: Backend, store: Store, new: Backend, coming: RestoreJob) -> None:
-    """Log an error if a snapshot lacks the newest change of the store that it is going to replace."""
+    """Log an error if a snapshot lacks the newest change of the store that it is going to replace.
+
+    `own` and `store` are the present state. `new` is the snapshot's db, and `coming` the store that was read from it.
+    """
     newest = store.current_revision
     compacted = max(store.compact_revision, coming.compact_revision, coming.scheduled)
     if newest <= max(1, compacted):

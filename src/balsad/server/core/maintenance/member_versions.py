@@ -61,8 +61,10 @@ class MemberVersions:
         self._cluster = cluster
         self._driver = driver
         self._peers = peers
+        # The record on disk of the peers that run 3.6 or later, which covers those that are not connected now.
         self._newer_peers = newer_peers
         self._logged: dict[int, str] = {}
+        """The version of each peer as of the last `note_changes`."""
         self._warned = False
 
     def note_changes(self) -> None:

@@ -56,8 +56,9 @@ class Publisher:
         self._versions = versions
         self._attributes = attributes
         self._ready: Callable[[], None] | None = None
+        """The callback of `start`; None unless publishing is in progress."""
         self._loop = asyncio.get_running_loop()
-        self._led_since = 0.0
+        self._led_since = 0.0  # when `_knows_form` first saw a leader; 0 while there is none
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self, ready: Callable[[], None]) -> None:

@@ -39,6 +39,7 @@ STALL_S: Final = 60.0
 """A client that reads nothing for this long counts as having stopped."""
 CHECK_S: Final = 1.0
 _PIECE_COST_MIN: Final = 16 << 10
+"""Each attempt to send counts as at least this many bytes, which limits the attempts in one iteration."""
 
 Start = Callable[[], tuple[ResponsePlan, Iterator[None]]]
 """Begins a read at the present revision: returns its plan and the work that completes it. Raises: RequestError."""
@@ -78,6 +79,12 @@ class _Sender:
 
 
 class LongReads:
+    """Schedules all long reads of a member.
+
+    A `Read` is a request. Once begun it is a `_Running`, which owns the `ResponsePlan` and has one `_Sender` for each
+    call that shares the response. Dicts whose values are None are ordered sets.
+    """
+
     def __init__(self, service: Service) -> None:
         budget_bytes = budgets_of(service.parts.config).clients
         self.allowance = Allowance(budget_bytes // 8)
@@ -88,10 +95,14 @@ class LongReads:
         self._driver = service.driver
         self._loop = asyncio.get_running_loop()
         self._queued: dict[Call, Read] = {}
+        """Reads that wait for enough of `_rows_left`, the budget for the keys of all plans."""
         self._running: dict[_Running, None] = {}
         self._joinable: dict[bytes, _Running] = {}
+        """Running reads by their request's bytes, so that an equal request can share the response."""
         self._planning: deque[_Running] = deque()
+        """Running reads whose plan is incomplete. They get a slice in rotation."""
         self._sending: dict[_Sender, None] = {}
+        """Senders whose client can take more data now. The others wait for `_on_drained`."""
         self._is_step_due = False
         self._is_check_due = False
 
@@ -118,7 +129,10 @@ class LongReads:
         return 0 if read.rows <= FEW_ROWS else min(read.rows, self.rows_max // 4)
 
     def _start(self, call: Call, read: Read, *, may_plan: bool) -> bool:
-        """Begin a read, or join an equal one; False if it has to wait."""
+        """Begin a read, or join an equal one; False if it has to wait.
+
+        Without `may_plan`, other reads are queued first: only a read that joins or needs no budget may pass them.
+        """
         running = self._joinable.get(read.raw)
         if running is None or not self._is_current(running.plan):
             if self._charge(read) > (self._rows_left if may_plan else 0):
@@ -142,9 +156,11 @@ class LongReads:
         return True
 
     def _is_current(self, plan: ResponsePlan) -> bool:
+        """Whether a read that began now would get the same response as this plan."""
         return plan.revision == self._store.current_revision and plan.view.pinned is None
 
     def _remove(self, sender: _Sender) -> None:
+        """Detach a call from its read. After the last call, close the plan and return its budget."""
         running = sender.running
         if sender not in running.senders:
             return
@@ -168,6 +184,7 @@ class LongReads:
             self._loop.call_soon(self._step)
 
     def _step(self) -> None:
+        """Do one iteration's work: start queued reads, plan one slice, and send up to SEND_SLICE_BYTES."""
         self._is_step_due = False
         while self._queued:
             call, read = next(iter(self._queued.items()))
@@ -188,6 +205,7 @@ class LongReads:
         if running.work is None:
             return
         try:
+            # This advances the generator once. The body runs only if it yields, which means that work remains.
             for _ in running.work:
                 self._planning.append(running)
                 return

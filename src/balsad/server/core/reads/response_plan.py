@@ -77,10 +77,12 @@ class ResponsePlan:
         """`at_once`: the number of rows in a slice. Raises: CompactedError, FutureRevError."""
         self.revision = store.current_revision
         self.pieces: list[bytes | Rows] = []
+        """The response in order: encoded bytes, or `Rows` that `encode` loads when they are sent."""
         self.size = 0
         self.summary = b""
         """The response without its rows."""
         self.row_counts: list[int] = []
+        """The number of rows in the response to each range."""
         self._views = views
         self._allowance = allowance
         self._kept_bytes = 0
@@ -165,6 +167,7 @@ class ResponsePlan:
         return header + tail
 
     def _select(self, request: rpc_pb2.RangeRequest, job: RangeJob) -> Generator[None, None, Rows]:
+        """Scan the index for the range, and return the rows that pass the request's revision filters."""
         at_once = self._at_once * _SCANNED_PER_READ
         while not job.step(at_once):
             yield
@@ -187,7 +190,11 @@ class ResponsePlan:
         return True
 
     def _sort(self, request: rpc_pb2.RangeRequest, rows: Rows) -> Generator[None, None, Rows]:
-        """A stable merge sort of positions. A run has as many rows as the allowance has memory for."""
+        """A stable merge sort of positions. A run has as many rows as the allowance has memory for.
+
+        Each run is sorted by itself and cut to the rows that are `wanted`. Then `width` runs at a time are merged until
+        one is left. A merge by value holds one value for each run in memory, so it takes few runs.
+        """
         target, is_descending = request.sort_target, order_of(request) == DESCEND
         wanted = request.limit + 1 if request.limit > 0 else len(rows.keys)
 
@@ -255,6 +262,7 @@ class ResponsePlan:
         self._kept_bytes += size
 
     def _measure(self, rows: Rows) -> Iterator[None]:
+        """Add all rows as pieces, which reads their values and adds their length to `size`."""
         start = 0
         while start < len(rows.keys):
             count = self._add_piece(rows, start)
@@ -287,6 +295,7 @@ class ResponsePlan:
 
 
 def _scan(store: Store, request: rpc_pb2.RangeRequest) -> RangeJob:
+    """Return a job that finds the keys of the request's range, without loading values."""
     end = request.range_end or request.key + b"\0"
     job = RangeJob(
         store, request.key, end, revision=request.revision, limit=fetched(request), count_only=request.count_only

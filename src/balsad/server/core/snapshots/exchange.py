@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _HANDED_S: Final = 0.01
+"""The interval at which a prepared snapshot checks whether the previous one is installed."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -117,6 +118,14 @@ def _is_same(first: Snapshot, other: Snapshot) -> bool:
 
 
 class SnapshotExchange:
+    """Sends and receives snapshots. A received one passes through these methods:
+
+        receive --> _step ... --> _hand_over --> _pass_to_raft --> (the driver saves it) --> install
+
+    It is `_incoming` until raft gets the message, and `_handed` from then until `install`. A callback does nothing if a
+    later snapshot, or `stop`, has removed its snapshot from `_incoming`.
+    """
+
     def __init__(self, parts: Parts, driver: Driver, saves: TreeSaves) -> None:
         self._parts = parts
         self._backend = parts.booted.backend
@@ -165,6 +174,7 @@ class SnapshotExchange:
             self._incoming = None
             current.on_response("a later snapshot came")
             if _is_same(snapshot, current.snapshot):
+                # The leader has sent the same snapshot again: keep the work done so far.
                 self._prepare(_Incoming(message, snapshot, current.prepared, on_response))
                 return
             current.prepared.close()
@@ -181,6 +191,7 @@ class SnapshotExchange:
         self._prepare(_Incoming(message, snapshot, prepared, on_response))
 
     def _begin(self, snapshot: Snapshot) -> Preparation:
+        """Open the received db, and return the job that builds the new state from it."""
         self._in_progress(1)
         log.info("applying snapshot", extra={"incoming-leader-snapshot-index": snapshot.index})
         return Preparation(
@@ -236,6 +247,7 @@ class SnapshotExchange:
         self._driver.between_saves(partial(self._pass_to_raft, incoming))
 
     def _pass_to_raft(self, incoming: _Incoming) -> None:
+        """Give raft the MsgSnap, and discard the prepared state if raft does not accept the snapshot."""
         if incoming is not self._incoming:
             return
         self._incoming = None

@@ -39,8 +39,9 @@ DISK_BUDGETS: Final = 8
 KEPT_ENTRIES: Final = 10_000
 """A follower does not know what the others lack, and may have to serve them as the next leader."""
 EVICTED_MIN: Final = 1000
+"""The number of applied entries between two evictions."""
 EVICTED_MAX: Final = 5000
-"""In one event-loop iteration."""
+"""The most entries that are evicted in one event-loop iteration."""
 
 
 class LogRetention:
@@ -88,19 +89,22 @@ class LogRetention:
         """
         config, driver = self._config, self._driver
         oldest = max(self._oldest_on_disk(snapshot_index), self._log.first_index() - 1, self._unreadable_to)
+        # `by_count` is where the log would begin if only the entry count limited it. `oldest` is the oldest position
+        # that can still be served. `progress.match` is the last entry that a follower is known to have.
         by_count = snapshot_index - config.snapshot_catchup_entries - (config.snapshot_count if is_early else 0)
         needed = snapshot_index
         recovering: dict[int, int] = {}
         for member_id, progress in driver.node.status().progress.items():
             sent = self._recovering.get(member_id)
             if sent is not None and driver.links.active_since(member_id):
+                # This follower was sent a snapshot, and continues after it. It is tracked until memory can serve it.
                 position = max(progress.match, sent)
                 if progress.match < max(memory_from, sent):
                     recovering[member_id] = sent
             elif progress.match >= by_count:
                 position = progress.match
             else:
-                continue
+                continue  # it is too far behind, and will get a snapshot
             if position >= oldest:
                 needed = min(needed, position)
         self._recovering = recovering

@@ -87,6 +87,8 @@ class Snapshots:
         applier = self._applier
         index = applier.applied_index
         self._retention.evict_unneeded(index)
+        # `count` and `size` measure the log since the last snapshot. The size includes entries that are not applied
+        # yet. Counting those takes longer, so it is done only if the first test passes.
         count = index - self._last_index
         is_due = count > self._config.snapshot_count or self._is_forced
         size = self._wal.written_bytes - self._last_bytes + count * ENTRY_OVERHEAD
@@ -120,6 +122,7 @@ class Snapshots:
         self._saves.save(saved)
 
     def _save(self, snapshot: Snapshot) -> None:
+        """Write the .snap file in a thread; `_saved` continues."""
         if self._stopped:
             return
         if self._saving is not None:
@@ -160,6 +163,7 @@ class Snapshots:
         self._wal.save_snapshot(record, lambda: self._recorded(snapshot))
 
     def _recorded(self, snapshot: Snapshot) -> None:
+        """Release old WAL segments and compact the log, now that the WAL has the snapshot's record."""
         if self._stopped or snapshot.index < self._log_storage.first_index():
             return  # a snapshot of the leader has replaced all older entries
         memory_from = self._retention.memory_from(snapshot.index)

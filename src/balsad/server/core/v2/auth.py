@@ -101,6 +101,11 @@ class V2Auth:
     def _resume(
         self, flow: Flow[T], response: object, done: Callable[[T], None], failed: Callable[[Failure], None]
     ) -> None:
+        """Send `response` into the flow, or throw it if it is an error, and start the step that the flow yields next.
+
+        The loop repeats only if that step is refused at once: the refusal is then thrown into the flow.
+        """
+
         def proceed(response: object) -> None:
             self._resume(flow, response, done, failed)
 
@@ -143,6 +148,7 @@ class V2Auth:
         return self._requests.read(Request(path=_PREFIX + path))
 
     def _ask(self, method: str, path: str, **fields: Any) -> Generator[Request, Event, Event]:
+        """Send a request through the log and return its event. `path` is relative to the auth data in the tree."""
         return (yield Request(method=method, path=_PREFIX + path, **fields))
 
     def _ensure_directories(self) -> Flow[None]:
@@ -158,6 +164,7 @@ class V2Auth:
         self._has_directories = True
 
     def _put(self, path: str, text: str, *, exists: bool) -> Flow[None]:
+        """Write a record. With `exists` it must exist already, and without, it must not."""
         yield from self._ensure_directories()
         yield from self._ask("PUT", path, val=text, prev_exist=exists)
 
@@ -204,6 +211,7 @@ class V2Auth:
             return _stored_role(self._read(f"/roles/{name}"))
 
     def _agreed_user(self, name: str) -> Flow[User]:
+        """Read a user through the log (QGET), so that it is current. `user` reads only this member's tree."""
         with _missing(f"User {name} does not exist."):
             return _stored_user((yield from self._ask("QGET", f"/users/{name}")))
 
