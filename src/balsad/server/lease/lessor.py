@@ -456,7 +456,12 @@ class Lessor:
             self._checkpoint_times.remove(lease.id)
 
     def _spread_expiries(self, extend_s: float, now: float) -> None:
-        """Spread the expiry of many leases, so that they do not expire faster than they can be revoked."""
+        """Spread the expiry of many leases, so that they do not expire faster than they can be revoked.
+
+        The leases are visited in order of expiry, and grouped into windows. `base` is the start of the current window,
+        in seconds from now, and `count` the number of its leases. The first `per_second` of them keep their expiry.
+        Each further one is delayed by its position in the window, and moves the window's end.
+        """
         per_second = 3 * self._revokes_per_second // 4
         # Two stable sorts are twice as fast as one sort by both keys.
         leases = sorted(self._leases.values(), key=attrgetter("id"))
