@@ -61,7 +61,10 @@ _Rows = list[tuple[bytes, bytes]]
 
 
 class _Audience:
-    """Watchers with the same range and options, and the events that they have missed from revision `start` on."""
+    """Watchers with the same range and options, and the events that they have missed from revision `start` on.
+
+    `first` is one of them, and stands for all wherever only the range and the options matter.
+    """
 
     __slots__ = ("events", "first", "next_revision", "revision_count", "size", "size_max", "start", "watchers")
 
@@ -136,9 +139,11 @@ class _Reading:
         self._store = store
         self._rows = self._size = self._send_cost = self.read_cost = 0
         self._large_revision = 0
+        """The revision at which `_read` has stopped because it is too large for a pass; 0 if there is none."""
 
     @property
     def is_spent(self) -> bool:
+        """Whether this pass has reached its limit for reading or for sending."""
         return self._has_read_enough() or self._send_cost >= EVENTS_PER_PASS
 
     def _has_read_enough(self) -> bool:
@@ -156,6 +161,7 @@ class _Reading:
         bounds, segments = key_map.bounds, key_map.segments
         revision_cost_max = self._hub.events_at_once
         revision = revision_cost = 0
+        # The audiences whose batch is not full yet. Apart from a large revision, reading stops only between revisions.
         open_count = len(key_map.audiences)
         for rows in source:
             for row_key, kv in rows:
@@ -210,6 +216,7 @@ class _Reading:
         for watcher in audience.watchers:
             if watcher.state == UNSYNCED and watcher.min_revision < stop and not watcher.stream.is_blocked:
                 start = bisect_left(revisions, watcher.min_revision)
+                # `start` to `end` are the events that this watcher lacks. Over the limit, it waits for a later pass.
                 if start < end and self._send_cost >= EVENTS_PER_PASS:
                     continue
                 batch = batches.get(start)
@@ -224,6 +231,8 @@ class _Reading:
 
 
 class CatchUp:
+    """Runs the passes. `_begins_near_head` alternates between the two kinds that the module describes."""
+
     def __init__(self, store: Store) -> None:
         self._store = store
         self._begins_near_head = True
@@ -248,7 +257,11 @@ class CatchUp:
         return [watcher for watcher in watchers if watcher.min_revision >= start]
 
     def _look_up(self, reading: _Reading, audience: _Audience) -> None:
-        """Serve an audience from the index, or mark its watchers for the scan."""
+        """Serve an audience from the index, or mark its watchers for the scan.
+
+        A single key always uses the index. A range uses it only if it is far behind, so that a scan would be long, and
+        has few keys and few changes.
+        """
         index, first = self._store.index, audience.first
         stop = self._store.current_revision + 1
         reading.read_cost += _AUDIENCE_COST
@@ -270,6 +283,7 @@ class CatchUp:
             reading.serve(_KeyMap([audience]), rows, stop)
 
     def _scan(self, reading: _Reading, watchers: list[Watcher]) -> None:
+        """Serve watchers from one scan that begins at the oldest. Those that it cannot reach wait for a later pass."""
         start = min([watcher.min_revision for watcher in watchers])
         within_reach = [watcher for watcher in watchers if watcher.min_revision <= start + ROWS_PER_PASS]
         within_reach.sort(key=_min_revision)

@@ -66,7 +66,7 @@ class CompactionJob:
         # For each row of a group its main revision, and twice its sub revision plus 1 for a tombstone. In arrays, which
         # the garbage collector skips, unlike lists of tuples.
         self._rows: dict[int, array[int]] = {}
-        self._groups: list[int] = []
+        self._groups: list[int] = []  # the keys of `_rows` that are still to delete, the next one last
         self._sorted: list[tuple[int, int]] = []  # rows of the present group, the next one last
 
     @property
@@ -87,6 +87,8 @@ class CompactionJob:
         if any(job.read_at < first.revision for job in self._store.range_jobs):
             return False  # they scan the index, without waiting for a client
         watchers = self._store.watchers
+        # Lagging watchers, and large revisions that are being sent, may still need the old revisions. Help them to
+        # advance instead of deleting.
         if not watchers.retention.try_release(first.revision, first.began_tick):
             watchers.sync_step()
             return False
@@ -99,6 +101,7 @@ class CompactionJob:
         return self.finished
 
     def _batch(self) -> None:
+        """Do one batch of the current phase: hash, index, rows, or the final record."""
         if self._keys_left < 0:
             self._begin()
         elif self._keys_left or self._gone:
@@ -145,6 +148,7 @@ class CompactionJob:
         return len(metas)
 
     def _delete(self) -> None:
+        """Delete one batch of the grouped rows from the backend, in ascending order of their revisions."""
         backend = self._store.backend
         left = self._store.compaction_batch
         while left > 0 and (self._groups or self._sorted):

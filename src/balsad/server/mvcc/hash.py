@@ -122,6 +122,7 @@ class HashJob:
         if self._result is not None:
             return True
         store = self._store
+        # Begin, or begin again if a compaction since the last slice has changed which rows count.
         if self._next is None or (not self._of_compaction and self._compact != store.compact_revision):
             self._begin()
         start = self._next
@@ -132,6 +133,7 @@ class HashJob:
         scanned = 0
         for rows, at, key_sizes, value_sizes in batches:
             scanned += self._add(rows, at, key_sizes, value_sizes)
+        # Adapt the size of the next slice, so that it checks about STEP_ROWS rows.
         if scanned > STEP_ROWS:
             self._step_bytes = max(self._step_bytes // 2, STEP_BYTES_MIN)
         elif 2 * scanned < STEP_ROWS:
@@ -150,7 +152,11 @@ class HashJob:
         self._next = revision_key(0, 0)
 
     def _add(self, rows: bytes, start: int, key_sizes: tuple[int, ...], value_sizes: tuple[int, ...]) -> int:
-        """Hash the rows that count, in as few pieces as possible; returns how many rows were checked."""
+        """Hash the rows that count, in as few pieces as possible; returns how many rows were checked.
+
+        From `start` on, `rows` holds each row's key and value back to back, with the given sizes. Below, `start` is the
+        first byte that is not hashed yet: a row that does not count ends the piece before it.
+        """
         compact = self._compact
         live: dict[bytes, Any] = self._store.index.live
         end = start + sum(key_sizes) + sum(value_sizes)

@@ -80,6 +80,7 @@ class KeyIndex:
         return meta
 
     def supersede(self, key: bytes, previous: KeyMeta) -> None:
+        """Append a change to the key's history: its former newest revision, or a tombstone."""
         history = self.history.get(key)
         if history is None:
             self.history[key] = bytearray(pack_change(*previous))
@@ -107,6 +108,7 @@ class KeyIndex:
         self._tombstone_all(keys, main, sub)
 
     def _tombstone_all(self, keys: list[bytes], main: int, sub: int) -> None:
+        """Move keys from `live` to `history`, each followed by its tombstone. The caller updates `live_sorted`."""
         live = self.live
         history = self.history
         dead = self.dead
@@ -258,6 +260,7 @@ class KeyIndex:
         histories = self.history
         earlier = bytearray()
         last = bytearray()
+        # The keys whose last tombstone is dropped, and which therefore leave `dead`.
         cleared: list[bytes] = []
         key_count = 0
         for key in list(islice(histories, min(keys_max, work_max))):

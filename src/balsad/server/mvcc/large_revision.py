@@ -57,6 +57,7 @@ class _Chunk:
         self.lowest = min(keys)
         self.highest = max(keys)
         self.encoded: dict[int, _Message] = {}
+        """The events of all its rows, by `Watcher.options`, for reuse by audiences that cover the whole chunk."""
 
 
 class LargeRevision:
@@ -95,12 +96,14 @@ class LargeRevision:
         return True
 
     def _serve(self) -> Iterator[int]:
+        """Serve the audiences one after the other, including those that are added meanwhile."""
         while self._audiences:
             for name, audience in list(self._audiences.items()):
                 yield from self._serve_audience(audience)
                 del self._audiences[name]
 
     def _serve_audience(self, audience: deque[tuple[Watcher, int]]) -> Iterator[int]:
+        """Encode the audience's events once, then send them to each of its watchers that still waits."""
         # Nothing is encoded for clients that do not read, or while the memory for responses is used up.
         while audience and not self._hub.keeps_waiting(audience[0][0]):
             audience.popleft()
@@ -131,12 +134,14 @@ class LargeRevision:
                 yield 1
 
     def _rows_of(self, key: bytes) -> list[tuple[bytes, bytes]]:
+        """Return the row key and the KeyValue of each change of one key in this revision."""
         names = [
             meta_key(meta) for meta in self._store.index.changes(key, self.revision, 1) if meta[0] == self.revision
         ]
         return [(name, self._store.load(name)) for name in names]
 
     def _encode_range(self, watcher: Watcher, message: _Message) -> Iterator[int]:
+        """Add the events of the watcher's range to `message`: from the known chunks, then from rows not read yet."""
         start, stop = revision_key(self.revision, 0), revision_key(self.revision + 1, 0)
         for chunk in self._chunks:
             if _overlaps(watcher, chunk):
@@ -154,7 +159,10 @@ class LargeRevision:
     def _encode_chunk(
         self, watcher: Watcher, chunk: _Chunk, rows: list[tuple[bytes, bytes]], message: _Message
     ) -> Iterator[int]:
-        """`rows` are those of the chunk, if they are at hand."""
+        """Add the watcher's events in one chunk to `message`, and reuse or cache their encoding where possible.
+
+        `rows` are those of the chunk if the caller has just read them; otherwise it is empty.
+        """
         is_whole = watcher.covers(chunk.lowest) and watcher.covers(chunk.highest)
         reused = chunk.encoded.get(watcher.options) if is_whole else None
         if reused is not None:
@@ -170,6 +178,7 @@ class LargeRevision:
             kept.sizes = message.sizes[count:]
 
     def _encode(self, watcher: Watcher, rows: list[tuple[bytes, bytes]], message: _Message) -> Iterator[int]:
+        """Append an event to `message` for each row that passes the watcher's range and filters."""
         store, revision = self._store, self.revision
         with_previous = watcher.wants_previous and self.oldest_read < revision
         cost = 0

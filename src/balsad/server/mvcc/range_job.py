@@ -5,6 +5,10 @@ may expire and is far from its end. If a snapshot replaces the whole store, the 
 
     keys a b c d e f g, two at a time: | a b | c d | e f | g |     each slice begins after the last key of the previous
     one
+
+A job has up to two phases. `_read` collects keys until the range ends or the page, the first `limit` keys, is full. The
+response also needs the number of all keys in the range. At the newest revision the index knows it. At an older one,
+`_count` counts the rest, starting from a mark that an earlier page has left (`listing_counts`).
 """
 
 from __future__ import annotations
@@ -87,7 +91,11 @@ class RangeJob:
             self._store.range_jobs.remove(self)
 
     def finish(self) -> None:
-        """Read the rest at once, unless the store was replaced."""
+        """Read the rest at once, unless the store was replaced.
+
+        A job that `may_expire` gets only a few more slices. If they do not complete it, its next `step` raises
+        CompactedError.
+        """
         if self._store.index is self._index:
             steps = 0
             while not self.step(_COUNTED_AT_ONCE_MIN):
@@ -122,6 +130,7 @@ class RangeJob:
         """Read a slice of keys; returns whether the job is complete."""
         store, index, limit = self._store, self._index, self._limit
         wanted = limit - len(self._page) if limit else 0
+        # The first slice scans no more keys than the page needs, as that is usually enough.
         if wanted and self._next == self._key:
             count = min(count, max(wanted, _AT_ONCE_MIN))
         stop, is_last = index.slice_end(self._next, self._end, count)
@@ -144,6 +153,7 @@ class RangeJob:
             store.listings.mark_newest(self.read_at, self._end, self._page, self.count)
             return True
         rest = self._rest = store.listings.rest(index, self.read_at, self._page[0], self._end)
+        # If only a few keys are left to count, finish in this step.
         return rest.gap_keys < _AT_ONCE_MIN and self._count(rest, _AT_ONCE_MIN)
 
     def _count(self, rest: RestCount, count: int) -> bool:

@@ -70,6 +70,7 @@ def restore(backend: StoreBackend, leases: LeaseAttacher) -> RestoreJob:
         try:
             _finish(job)
         except PutTwiceError:
+            # The bulk path has met a second first put of a live key, and overwritten it. Start again, row by row.
             job = RestoreJob(backend, leases)
             _finish(job)
     finally:
@@ -91,6 +92,16 @@ class RestoreJob:
     """Reads a backend, to which nothing is written meanwhile. A store then takes over the result.
 
     `leases` are those of the same backend, still without keys; all of them must be there at the first step.
+
+    `step` passes through four phases. Each of the first three sets its field to None when it is done:
+
+        _batches   rows that are still to index
+        _live      the sort of the live keys
+        _dead      the sort of the keys with a tombstone
+        _hanging   keys that are still to attach, each with its lease
+
+    `compact_revision` is that of the last finished compaction, and `scheduled` that of the last one begun; -1 for none.
+    `newest` is the highest revision of a row.
     """
 
     def __init__(self, backend: StoreBackend, leases: LeaseAttacher, *, in_one_piece: bool = False) -> None:
@@ -108,7 +119,7 @@ class RestoreJob:
         self._leases = leases
         self._lease_by_key: dict[bytes, int] = {}
         self._batches: Iterator[ItemBatch] | None = self._rows(in_one_piece)
-        self._main: Any = -1
+        self._main: Any = -1  # the main revision of the last indexed row
         self._live: MergeSort[bytes] | None = None
         self._dead: MergeSort[bytes] | None = None
         self._hanging: Iterator[tuple[bytes, int]] | None = None
@@ -124,6 +135,7 @@ class RestoreJob:
             if self._index_rows(count):
                 self._batches = None
                 self._hanging = iter(self._lease_by_key.items())
+                # If all keys fit into one step, sort them now instead of in slices.
                 if count > len(self.index.live) + len(self.index.dead):
                     self.index.restored()
                 else:
@@ -190,6 +202,8 @@ class RestoreJob:
                         main = number  # the same int object for all rows of a transaction
                         stored = uvarint(main)
                         first_put = b"\x10%b\x18%b\x20\x01" % (stored, stored)
+                    # Read the key from the KeyValue. A row without a value is the mark of a restore with
+                    # --bump-revision.
                     if value_size:
                         begin = at + 2
                         size = rows[at + 1]
@@ -204,6 +218,7 @@ class RestoreJob:
                         key = b""
                     is_first_put = rows.startswith(first_put, stop, end)
                     lease = check_fields(rows, stop + len(first_put) if is_first_put else stop, end)
+                    # A longer row key marks a tombstone: the key moves from `live` to `history`.
                     if key_size != ROW_KEY_SIZE:
                         if key_size != TOMBSTONE_KEY_SIZE:
                             raise WireError("not the name of a revision")
@@ -231,6 +246,7 @@ class RestoreJob:
                             previous = meta
                             live[key] = meta
                     if previous is not meta:
+                        # The key was live already: its previous revision goes into the history.
                         older = history.get(key)
                         if older is None:
                             history[key] = bytearray(pack_change(*previous))
@@ -255,10 +271,12 @@ class RestoreJob:
         return ended
 
     def _rows(self, in_one_piece: bool) -> Iterator[ItemBatch]:
-        """The rows that must be read one by one: those in pieces with other rows than first puts.
+        """Yield the rows that `_index_rows` must read one by one.
 
-        With leases, or in slices, these are all rows. Reading by runs saves the search for free pages a second pass
-        over the file. Raises: PutTwiceError.
+        The file is read in runs of pages, which saves the search for free pages a second pass over it. A run that has
+        only first puts is added to the index here, in bulk, and is not yielded. That shortcut is off with leases, and
+        when restoring in slices. Of large rows, the values are left out.
+        Raises: PutTwiceError.
         """
         takes_first_puts = in_one_piece and not len(self._leases)
         runs = self._backend.runs(KEY_BUCKET, ROW_KEY_SIZE if takes_first_puts else 0)

@@ -125,7 +125,7 @@ class SortedKeys:
             after = lists[last][bisect_left(lists[last], end) :]
         touched = lists[first : last + 1]
         if first == last and len(before) + len(after) >= len(touched[0]):
-            return
+            return  # the range has no keys
         self._replace_lists(first, last + 1, before + after)
 
     def add_all(self, keys: list[bytes]) -> None:
@@ -135,11 +135,13 @@ class SortedKeys:
         if not keys:
             return
         lists, maxes = self._lists, self._maxes
+        # The lists from `first` to before `stop` overlap the new keys, and are merged with them.
         first = bisect_left(maxes, keys[0])
         stop = bisect_left(maxes, keys[-1], first)
         if stop < len(lists) and lists[stop][0] < keys[-1]:
             stop += 1
         if first == stop and first and len(keys) < _LIST_KEYS // 2:
+            # A few keys that overlap no list join the previous one, instead of forming a short list.
             first -= 1
         touched = lists[first:stop]
         # Sorting runs that are sorted already takes linear time.
@@ -153,6 +155,7 @@ class SortedKeys:
         self._maxes[first:stop] = [piece[-1] for piece in pieces]
 
     def count(self, key: bytes, end: bytes) -> int:
+        """Return the number of keys from `key` to before `end`."""
         if self._fresh:
             self._merge_fresh()
         lists = self._lists
@@ -160,6 +163,7 @@ class SortedKeys:
         last = len(lists) if end == OPEN_END else bisect_left(self._maxes, end)
         if first == len(lists) or last < first:
             return 0
+        # Add up the lists inside the range or those outside it, whichever are fewer.
         if 2 * (last - first) <= len(lists):
             count = sum(map(len, lists[first:last]))
         else:
@@ -192,6 +196,7 @@ class SortedKeys:
         return result
 
     def _merge_fresh(self) -> None:
+        """Sort the waiting keys into the lists. If they are at least a quarter as many, rebuild all lists instead."""
         fresh = self._fresh
         self._fresh = []
         fresh.sort()

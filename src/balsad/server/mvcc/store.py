@@ -106,6 +106,7 @@ class Store:
         # Rows of a write txn that is open over several iterations; they join `rows` at its end.
         self.apart: dict[bytes, bytes | None] = {}
         self.is_apart = False
+        # Shortcuts into the parts above, which save `put` and `get` an attribute lookup.
         self._synced = self.watchers.synced
         self._retention = self.watchers.retention
         self._live = self.index.live
@@ -134,6 +135,7 @@ class Store:
         return self._take_over(backend, restored)
 
     def _take_over(self, backend: StoreBackend, restored: RestoreJob) -> tuple[KeyIndex, ValueCache]:
+        """Use a backend and its restored index, and resume its compaction. Returns the old index and cache."""
         before = self.index, self.cache
         self.end_apart()
         self.backend = backend
@@ -289,7 +291,10 @@ class Store:
         return RangeResult(kvs, metas, count, current)
 
     def _old_page(self, key: bytes, end: bytes, revision: int, limit: int) -> tuple[list[bytes], list[KeyMeta], int]:
-        """Like KeyIndex.select with a limit, but without looking at all keys. Raises: ReadLimitError."""
+        """Like KeyIndex.select with a limit, but without looking at all keys. Raises: ReadLimitError.
+
+        It scans slices until the page has `limit` keys. `listings` then supplies the count of the whole range.
+        """
         index = self.index
         keys: list[bytes] = []
         metas: list[KeyMeta] = []
@@ -429,6 +434,7 @@ class Store:
         return self.begin_compaction(revision, self.hash_compactions and not self.compactions)
 
     def begin_compaction(self, revision: int, with_hash: bool) -> CompactionJob:
+        """Record the compaction as scheduled and queue its job, after letting reads in progress save what they need."""
         for callback in self.before_discard:
             callback(revision)
         for range_job in tuple(self.range_jobs):
@@ -496,6 +502,7 @@ class Store:
         return kv
 
     def _newest(self, keys: list[bytes]) -> tuple[list[bytes], list[KeyMeta]]:
+        """Return the newest KeyValues and metas of live keys, from the cache if it has all of them."""
         metas = list(map(self._live.__getitem__, keys))
         cached = self._kvs
         try:
@@ -515,6 +522,7 @@ class Store:
         return kv
 
     def _value(self, key: bytes, meta: KeyMeta) -> bytes:
+        """Return the KeyValue of one change. Unlike `look_up`, it adds a key's newest value to the cache."""
         if self._live.get(key) == meta:
             kv = self._kvs.get(key)
             return self._fetch(key, meta) if kv is None else kv

@@ -194,6 +194,7 @@ class WatchHub:
         revision = watcher.min_revision
         job = self._large_revisions.get(revision)
         if job is None:
+            # Reuse the last finished job if it is for this revision and a compaction has not removed what it reads.
             job = self._last_large
             if job is None or job.revision != revision or job.oldest_read < self.retention.oldest_revision:
                 job = LargeRevision(self, self._store, revision)
@@ -286,6 +287,7 @@ class WatchHub:
                 return False
             self._unblock(stream)
             return True
+        # A batch with a `compact_revision` has no events: it cancels a watcher whose events were compacted.
         watcher, batch = held
         if batch.compact_revision:
             # There may have been another compaction since it was made.
@@ -325,6 +327,7 @@ class WatchHub:
         self._last_large = None
 
     def add(self, watcher: Watcher) -> None:
+        """Register a new watcher: as synced if it starts now or later, as unsynced if it starts in the past."""
         self.watcher_count += 1
         current = self._store.current_revision
         if watcher.start_revision == 0 or watcher.start_revision > current:
@@ -435,11 +438,13 @@ class WatchHub:
         self.held_bytes += size
 
     def _block(self, stream: WatchStream) -> None:
+        """Mark a stream as full. Its unsynced watchers are not served until `_unblock`."""
         stream.is_blocked = True
         self._blocked_streams[stream] = None
         self._unsynced_streams.pop(stream, None)
 
     def _unblock(self, stream: WatchStream) -> None:
+        """Drop the stream's held batch, and let its unsynced watchers be served again."""
         if stream.held is not None:
             self.held_bytes -= _batch_bytes(stream.held[1])
             stream.held = None

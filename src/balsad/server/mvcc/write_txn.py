@@ -170,7 +170,11 @@ class WriteTxn:
         return self._store.index.live.get(key)
 
     def prepare_end(self, count: int) -> bool:
-        """After the last change of a long txn: do the work of `end` for about `count` keys. True if none is left."""
+        """After the last change of a long txn: do the work of `end` for about `count` keys. True if none is left.
+
+        That work is to sort the changed keys, by which `notify_large` finds the watchers of a large revision. It is
+        needed only if there are synced watchers and too many events to send at once.
+        """
         hub = self._store.watchers
         if not hub.synced.size or len(self._keys) <= hub.events_at_once:
             return True
