@@ -137,11 +137,13 @@ def readable_rows(view: View, bucket: bytes, holes: list[Hole]) -> Iterator[Row]
     if bucket not in view.buckets:
         return
     root = view.buckets[bucket]
+    # Walk the tree depth first. Each page comes with its span of keys, which becomes a hole if the page is broken.
     stack: list[tuple[int, Hole]] = [(root.root, Hole(bucket, b"", None))]
     visited: set[int] = set()
     while stack:
         page_id, span = stack.pop()
         try:
+            # A small bucket has no root page: its only leaf is stored inline. Byte 8 of a page has its type.
             page = view.page(page_id) if root.root else root.inline
             if page[8] == LEAF:
                 rows = list(zip(*decode_leaf(page), strict=True))

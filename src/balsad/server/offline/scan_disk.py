@@ -63,6 +63,7 @@ class _SourceSlices(FileSlices):
         if stop <= start:
             return b""
         region = start >> _REGION_BITS
+        # A read within the same, unchanged region needs neither a progress report nor a search for changes.
         is_in_last_region = region == self._region == stop >> _REGION_BITS
         if is_in_last_region and step == 1 and region not in self._changed_regions:
             return os.pread(self._fd, stop - start, start)
@@ -128,6 +129,7 @@ class CopyOnWriteDisk(ScratchDisk):
         self._changed_regions = set[int]()
         """The regions that were written, or that reach beyond the source."""
         self._open_fds = {self._changes_fd}
+        """The descriptors that refer to `path`. Reads and writes through any other are ordinary ones."""
         os.ftruncate(self._changes_fd, len(self._written) * SECTOR_BYTES)
 
     def __enter__(self) -> CopyOnWriteDisk:
@@ -171,6 +173,7 @@ class CopyOnWriteDisk(ScratchDisk):
         return _SourceSlices(self.read_changed, length, self._source_fd, self._changed_regions)
 
     def replace_head(self, data: bytes) -> None:
+        """Overwrite the first bytes of `path`, which must be whole sectors."""
         self.pwrite(self._changes_fd, data, 0)
 
     def is_unchanged(self, offset: int) -> bool:

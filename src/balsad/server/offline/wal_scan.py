@@ -91,6 +91,7 @@ class ScannedLog:
     def add_damage(self, damage: Damage) -> None:
         self.damage.append(damage)
         self.damage_at_end.append(damage)
+        # Damage at the beginning of the log may hide the snapshot record of a restore.
         if not self.positions or self._last_term() <= _RESTORED_TERM:
             self.may_be_restored = True
 
@@ -98,6 +99,10 @@ class ScannedLog:
         return self.positions[next(reversed(self.positions))].term
 
     def add_record(self, kind: int, segment: mmap.mmap, start: int, end: int) -> None:
+        """Add the intact record whose payload is `segment[start:end]`.
+
+        As in raft, an entry replaces the earlier entries from its index on.
+        """
         if kind == record.ENTRY:
             entry = decode_entry_at(segment[start:end], 0, end - start)
             if self.damage_at_end and self.positions and entry.term > self._last_term():
