@@ -218,6 +218,13 @@ class AppDecoder(_Decoder):
         self._entries_bytes = 0
 
     def _parse(self, data: bytes, messages: list[Message]) -> int:
+        """Parse frames, and continue in `_state` if the previous data ended inside one.
+
+            frame 01   _AT_TYPE -> _AT_COUNT -> _AT_ENTRY -> _AT_COMMIT -> _AT_TYPE
+            frame 02   _AT_TYPE -> _AT_MESSAGE -> _AT_TYPE
+
+        `_term` and `_index` are those of the entry on which the next frame 01 follows.
+        """
         pos = 0
         end = len(data)
         while True:
@@ -294,6 +301,7 @@ class AppDecoder(_Decoder):
                 head = b"\x08\x00\x10%b\x18" % uvarint(term)
                 rest = uvarint(high) + b'"'
             # The expected bytes before the payload's length: type 0, term, index, and the payload's tag (`"`).
+            # `MORE` encodes the low 14 bits as a varint that continues, so smaller indexes take the slow path.
             prefix = b"%b%b%b" % (head, MORE[index & 16383], rest)
             if high and data.startswith(prefix, start):
                 at = start + len(prefix)

@@ -63,6 +63,7 @@ class PeerListener:
             scheduler=asyncio.get_running_loop(),
             serves="peer",
         )
+        # The server calls these with a request's head, with the complete request, and for a client that speaks HTTP/2.
         self.server.http_begin = self._begin
         self.server.http = self._respond
         self.server.http2_by = self._take_http2
@@ -72,6 +73,7 @@ class PeerListener:
         self._tasks = TaskSet()
 
     def _take_http2(self, transport: asyncio.Transport, data: bytes) -> None:
+        """Pass an HTTP/2 connection to `http2`. Drop it if there is none, or if it does not use the required TLS."""
         if self._http2 is None or (self._tls is not None and transport.get_extra_info("ssl_object") is None):
             transport.abort()
         else:
@@ -110,6 +112,11 @@ class PeerListener:
         await self._tasks.wait()
 
     def _begin(self, request: HttpRequest, responder: Http1Response) -> BodyReader | int | None:
+        """Decide from a request's head how its body is read.
+
+        Returns the size limit of a body that is collected for `_respond`, a reader that takes it in pieces, or None if
+        the route has responded already.
+        """
         route = self._route(request)
         return route.body_bytes_max if route.begin is None else route.begin(request, PeerResponder(responder))
 
@@ -145,6 +152,8 @@ class PeerListener:
 
 
 class _FirstBytes(FirstBytes):
+    """The protocol of a new connection, which also sets the write buffers and checks the peer's certificate."""
+
     def __init__(self, listener: PeerListener) -> None:
         super().__init__(listener.server, None)
         self._listener = listener

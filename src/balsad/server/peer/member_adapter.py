@@ -39,7 +39,12 @@ if TYPE_CHECKING:
 
 
 class MemberPeers:
-    """Implements RaftBackend, PeerBackend and Peers for a Member."""
+    """Connects a Member to the other members, in both directions. It implements three interfaces:
+
+    RaftBackend   (`backend.py`) raft messages and reports from the transport
+    PeerBackend   (`backend.py`) other requests of peers, from `member_handlers`
+    Peers         (`core/peer_links.py`) this member's requests to others, sent by the `PeerClient`
+    """
 
     def __init__(self, asker: PeerClient, tls: PeerTls | None = None) -> None:
         self._asker = asker
@@ -50,6 +55,11 @@ class MemberPeers:
         self._is_comparing = False
 
     def connect(self, member: Member) -> PeerLinks:
+        """Attach the member, and create its links over the network. The member calls this while it is constructed.
+
+        It also starts the history check, which compares the data with each new leader, to find a member that was
+        restored from another backup (`core/maintenance/histories.py`).
+        """
         self.attach(member)
         self._histories = HistoryCheck(member.booted, member.store, member.driver, self._hash_of)
         member.timers.every("history check", CHECK_S, self._check_history)
@@ -71,7 +81,11 @@ class MemberPeers:
         return self.links
 
     def attach(self, member: Member) -> None:
-        """Connect `member`: from now on its requests are sent, and others' requests reach it."""
+        """Record the member, and schedule the corruption checks that its flags enable.
+
+        This part of `connect` needs no network. The simulator overrides `connect`, calls this, and returns simulated
+        links.
+        """
         self._member = member
         config = member.config
         self.corruption = CorruptionChecks(
@@ -113,6 +127,7 @@ class MemberPeers:
         self.member.driver.report_snapshot(member_id, ok)
 
     def on_removed(self) -> None:
+        """Leave the cluster, once: a peer has responded that this member was removed."""
         if not self._left:
             self._left = True
             self.member.leave()
@@ -150,6 +165,10 @@ class MemberPeers:
         )
 
     async def wait_applied(self) -> None:
+        """Wait until the entries that are committed now are applied.
+
+        Raises: TimeoutError if this member's leadership cannot be confirmed.
+        """
         member = self.member
         # A leader that was replaced while it was paused does not know the newest leases.
         if member.lessor.is_primary:
@@ -161,10 +180,17 @@ class MemberPeers:
             await asyncio.sleep(0.01)
 
     async def renew_lease(self, lease_id: int) -> int:
+        """Renew a lease for a follower's client; returns its TTL in seconds.
+
+        Raises: NotPrimaryError, LeaseExpiredError, RequestError (such as LeaseNotFoundError).
+        """
         member = self.member
         service = member.service
+        # Only a confirmed leader may renew. An unknown lease may be committed but not applied yet, so wait for that.
         confirm = partial(member.driver.leadership.confirm, needs_applied=not member.lessor.exists(lease_id))
         while True:
+            # A checkpoint of the remaining TTL would shorten the renewed lease, so it is first cleared through the log.
+            # That takes time, in which the leader may change or another checkpoint be proposed: check again.
             await await_outcome(confirm)
             if not member.lessor.wants_clear(lease_id, member.env.clock.monotonic()):
                 break
@@ -175,6 +201,7 @@ class MemberPeers:
         return member.lessor.renew(lease_id, member.env.clock.monotonic())
 
     def lease_times(self, lease_id: int, *, with_keys: bool) -> LeaseTimes:
+        """Return a lease's remaining and granted TTL, and its keys. Raises: NotPrimaryError, LeaseNotFoundError."""
         lessor = self.member.lessor
         if not lessor.is_primary:
             raise NotPrimaryError
@@ -217,6 +244,8 @@ class MemberPeers:
         done: Callable[[int, int, Iterable[bytes]], None],
         failed: Callable[[RequestError], None],
     ) -> None:
+        """Ask the leader about a lease; `done` gets its remaining TTL, its granted TTL and its keys."""
+
         async def ask(urls: tuple[str, ...]) -> LeaseTimes:
             return await self._asker.lease_time_to_live(urls, lease_id, with_keys)
 
@@ -260,6 +289,8 @@ class MemberPeers:
     # Requests of a leader to all members.
 
     def ask_versions(self, done: Callable[[list[str | None]], None]) -> None:
+        """Call `done` with the server versions of all members, this one first; None for one that does not respond."""
+
         async def run() -> None:
             service = self.member.service
             others = [member for member in service.members() if member.id != service.member_id]
@@ -273,6 +304,7 @@ class MemberPeers:
         return await self._asker.hashkv(other.peer_urls, revision, self.member.service.cluster_id)
 
     def _check_history(self) -> None:
+        """Start a history check if one is due and none is in progress."""
         if self._histories.is_due() and not self._is_comparing:
             self._is_comparing = True
             self._tasks.start(self._histories.compare(), "history check", self._has_compared)

@@ -225,6 +225,7 @@ class MemberHandlers:
     # Helpers.
 
     def _sign(self, responder: PeerResponder) -> None:
+        """Add the cluster ID header to the response."""
         responder.headers[CLUSTER_ID] = self._identity.cluster_id_text
 
     def _start(self, work: Coroutine[Any, Any, None], name: str) -> None:

@@ -87,6 +87,7 @@ class RaftHandlers:
     # Streams.
 
     def _stream(self, request: HttpRequest, responder: PeerResponder) -> None:
+        """Serve GET /raft/stream/KIND/SENDER: check the peer, then use the endless response for messages to it."""
         if not responder.allows(request, "GET"):
             return
         identity = self._identity
@@ -137,6 +138,7 @@ class RaftHandlers:
     # A database.
 
     def _snapshot(self, request: HttpRequest, responder: PeerResponder) -> BodyReader | None:
+        """Return the reader for a posted snapshot's body; None if the request was refused."""
         if not responder.allows(request, "POST"):
             return None
         responder.headers[CLUSTER_ID] = self._identity.cluster_id_text
@@ -199,6 +201,7 @@ class RaftHandlers:
         responder.fail(500, text)
 
     def _has_valid_identity(self, request: HttpRequest, responder: PeerResponder) -> bool:
+        """Whether the sender has this cluster's ID and a compatible version. If not, the request is refused here."""
         try:
             check_identity(self._identity, request.headers)
         except Refusal as refusal:

@@ -99,6 +99,7 @@ class RemotePeer:
             self._repeating = None
 
     def _repeat(self) -> None:
+        """Send the delayed repetition of a response, which no newer response has replaced."""
         self._repeating = None
         message, self._repetition = self._repetition, None
         if message is not None:
@@ -106,6 +107,7 @@ class RemotePeer:
             self._others.flush()
 
     def _send(self, message: Message) -> None:
+        """Queue a message on the best open connection. If that queue is full, drop it and report the loss to raft."""
         if message.type == MSG_APP and self._appends.is_working:
             if self._appends.send(message):
                 return
@@ -160,6 +162,7 @@ class RemotePeer:
             self._transport.report_gone(self.id)
 
     def beat(self) -> None:
+        """Send a link heartbeat on both streams."""
         self._appends.beat()
         self._others.beat()
 

@@ -85,6 +85,11 @@ class SnapshotReceiver:
         self._size = 0
 
     def feed(self, data: bytes) -> None:
+        """Take the next bytes of the body.
+
+        Length and message are collected in `_parts` until `_need` bytes are there. Everything after them is written to
+        the file.
+        """
         if self._state == _AT_DB:
             self._write(data)
             return
@@ -175,6 +180,7 @@ class SnapshotReceiver:
         self._state = _AT_MESSAGE
 
     def _read_message(self, data: bytes) -> None:
+        """Decode and check the MsgSnap, then create the temporary file for the db."""
         try:
             message = decode_message(data)
         except (WireError, RecursionError) as error:

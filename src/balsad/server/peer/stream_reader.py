@@ -45,7 +45,11 @@ class StreamRefusedError(Exception):
 
 
 class _Incoming(asyncio.Protocol):
-    """One connection: the response's head, then frames in chunks."""
+    """One connection: the response's head, then frames in chunks.
+
+    `check` may reject the new connection with a DialError. `deliver` gets the decoded messages and the number of bytes
+    read. The connection is closed after `timeout_s` without data.
+    """
 
     def __init__(
         self,
@@ -76,6 +80,7 @@ class _Incoming(asyncio.Protocol):
 
     @property
     def refusal(self) -> str:
+        """The body of a response whose status is not 200."""
         return self._refusal.decode("utf-8", "replace").removesuffix("\n")
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -190,6 +195,7 @@ class StreamReader:
             log.info("stopped stream reader with remote peer", extra=self._fields)
 
     async def _dial_and_read(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Open the stream and read it until it ends. Record a failure in the member's status."""
         url = self._link.picker.pick()
         try:
             incoming = await self._dial(loop, url)

@@ -120,6 +120,8 @@ class PeerTransport:
         self._peers: dict[int, RemotePeer] = {}
         self._remotes: dict[int, Remote] = {}
         self._strangers = PeerCounts()
+        """The counters that all unknown senders share."""
+        # The reports that `_report` passes to raft in the next iteration. The dict is an ordered set.
         self._unreachable: dict[int, None] = {}
         self._snapshot_results: list[tuple[int, bool]] = []
         self._reports_due = False
@@ -227,6 +229,7 @@ class PeerTransport:
         if self._is_stopped:
             return
         peers = self._peers
+        # A single message to a peer, other than an append, needs none of the filtering below.
         if len(messages) == 1:
             alone = messages[0]
             only = peers.get(alone.to)
@@ -421,6 +424,7 @@ class PeerTransport:
         await self.tasks.wait()
 
     def _dismiss(self, remote: RemotePeer | Remote) -> None:
+        """Stop the connections to a peer or remote, and let them close in the background."""
         remote.stop()
         self.tasks.start(remote.wait_closed(), f"farewell to {format_id(remote.id)}")
 
