@@ -112,6 +112,7 @@ class Broadcast:
         self.watch = MemberWatch(key, end, revision, self._on_response, self._advance_to)
         self.receivers: dict[Watcher, None] = {}
         self.has_response = False
+        """Whether the member has responded to the watch at all."""
         self.is_synced = not revision
         """Whether it has caught up with the present."""
 
@@ -142,6 +143,7 @@ class Broadcast:
         self._ranges.settle(self)
 
     def _created(self, response: Any) -> None:
+        """Confirm the watch to the waiting watchers. Those that want new events begin after the response's revision."""
         header = response.header.SerializeToString()
         next_revision = response.header.revision + 1
         if not self.watch.next_revision:
@@ -161,6 +163,7 @@ class Broadcast:
             watcher.next_revision = max(watcher.next_revision, revision + 1)
 
     def _progressed(self, response: Any) -> None:
+        """Handle a progress notification, and forward it to the watchers that asked for those."""
         # A member sends this only after all earlier events.
         self._advance_to(response.header.revision)
         header = response.header.SerializeToString()
@@ -169,6 +172,7 @@ class Broadcast:
                 watcher.respond(header, b"")
 
     def _on_events(self, response: Any) -> None:
+        """Send each watcher the events that it lacks. One whose client has no space leaves the broadcast and pauses."""
         self._ranges.leave(response.events)
         shared = _SharedResponse(response)
         first, last = shared.events[0].kv.mod_revision, shared.events[-1].kv.mod_revision
@@ -215,6 +219,7 @@ class Ranges:
         self._namespace = namespace
         self._broadcasts: dict[WatchedRange, dict[Broadcast, None]] = {}
         self._members: dict[bytes, MemberWatches] = {}
+        """The stream of watches to a member, for each client token."""
 
     def close(self) -> None:
         for watches in self._members.values():
@@ -283,6 +288,7 @@ class Ranges:
         watcher.broadcast = broadcast
 
     def _end(self, broadcast: Broadcast) -> None:
+        """Remove a broadcast without watchers, and cancel its watch at the member."""
         token = broadcast.watched_range[0]
         broadcasts = self._broadcasts.get(broadcast.watched_range)
         if broadcasts is not None:

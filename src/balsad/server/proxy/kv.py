@@ -52,8 +52,10 @@ class KvProxy:
     ) -> None:
         self._is_ordered = is_ordered
         self._returned_revision = 0
+        """With `is_ordered`, the highest revision that a range has returned to any client."""
         self._upstream = upstream
         self._members = leasing or upstream
+        """Where requests are forwarded: through the leasing layer if it is enabled, else directly to a member."""
         self._namespace = namespace if namespace.prefix else None
         self._cache = RangeCache()
         self._metrics = metrics

@@ -10,6 +10,10 @@ release the key before they write.
 A client that writes directly to a member bypasses this protocol. The proxy watches its leased keys, so its responses
 are then stale only briefly. Reads with a token always go to members, which check the user's permissions.
 
+To *lease* a key means to own its leasing key; that differs from attaching the key itself to an etcd lease. The
+*session* is this proxy's etcd lease, with its watch of all leasing keys. Throughout, `created` is the create revision
+of a leasing key, which distinguishes it from earlier and later ones of the same name.
+
 Source: etcd client/v3/leasing, whose clients and proxies share the keys.
 """
 
@@ -70,6 +74,7 @@ class Leasing:
         self._keys = LeasedKeys()
         self._watches = MemberWatches(upstream, _ANONYMOUS)
         self._watched: dict[bytes, MemberWatch] = {}
+        """The watch of each leased key, which detects writes that bypass the proxies."""
         self._acquiring: dict[bytes, int] = {}
         """Keys that are being leased, with the revision at which another proxy requested their release."""
         self._released: WeakValueDictionary[bytes, asyncio.Event] = WeakValueDictionary()
@@ -106,6 +111,7 @@ class Leasing:
     # Reads.
 
     def _read(self, call: Call, message: bytes, done: Done) -> None:
+        """Serve a range from the cached value, by leasing the key, or by asking a member."""
         request = rpc_pb2.RangeRequest.FromString(message)
         key = request.key
         if not _is_plain(request) or not self._may_respond(call, key):
@@ -121,6 +127,7 @@ class Leasing:
         if leased.body is not None:
             done(Status(OK, ""), bytes_field(1, self._header) + leased.body)
             return
+        # The key is leased, but a write has made its value unknown. Read it, and cache it unless it changes again.
         changes = leased.changes
 
         def on_response(status: Status, response: bytes) -> None:
@@ -172,7 +179,9 @@ class Leasing:
                     if pair.lease == lease_id:
                         # The leasing key was created by a transaction whose response was lost.
                         self._release(key, pair.create_revision)
+
             elif self._session.lease_id != lease_id or wanted_at > created:
+                # Meanwhile the session has ended, or the new leasing key was revoked or deleted.
                 self._release(key, created)
             else:
                 self._lease(key, created, read)
@@ -236,6 +245,7 @@ class Leasing:
         return 0 if leased is None else leased.created
 
     def _end_write(self, write: Write, *, is_certain: bool) -> None:
+        """Record the end of a write. `is_certain` is False if the request failed and may still be applied."""
         self._keys.end_write(write.ranges)
         if not is_certain:
             # The write may still be applied, so the value is certain only after leasing the key again.
@@ -244,7 +254,10 @@ class Leasing:
                     self._give_up(key)
 
     async def _revoke_then_write(self, write: Write, txn_response: rpc_pb2.TxnResponse, done: Done) -> None:
-        """Have other proxies release the keys, then write."""
+        """Have other proxies release the keys, then write.
+
+        `txn_response` is that of the failed attempt, which has read the leasing keys of the written ranges.
+        """
         others = [
             pair
             for response in txn_response.responses
@@ -294,13 +307,16 @@ class Leasing:
         if key in self._acquiring:
             self._acquiring[key] = pair.mod_revision
         created = self._created(key)
+        # An event from before this proxy created its leasing key concerns an earlier owner.
         is_about_own_key = 0 < created < pair.mod_revision
         if is_about_own_key:
             if event.type == event.DELETE:
+                # This proxy did not delete it, so its session's lease may have expired.
                 self._session.doubt()
             self._keys.rest(key, self._now())
             self._give_up(key)
         elif event.type != event.DELETE and pair.lease == self._session.lease_id:
+            # The leasing key belongs to this session, but the proxy does not serve the key: release it as asked.
             self._release(key, pair.create_revision)
 
     def _on_end(self) -> None:
@@ -309,6 +325,7 @@ class Leasing:
             self._unwatch(key)
 
     def _give_up(self, key: bytes) -> None:
+        """Stop serving and watching a key, and delete its leasing key."""
         leased = self._keys.drop(key)
         self._unwatch(key)
         if leased is not None:
@@ -337,9 +354,11 @@ class Leasing:
     # Names and headers.
 
     def _leasing_range(self, key: bytes, end: bytes) -> Range:
+        """Return the range of the leasing keys for a range of data keys."""
         return self._leasing_keys.inside(*self._namespace.outside(key, end))
 
     def _data_key(self, leasing_key: bytes) -> bytes:
+        """Return the data key that a leasing key protects."""
         return self._namespace.prefix + leasing_key[len(self._leasing_keys.prefix) :]
 
     def _update_header(self, response: bytes) -> None:
