@@ -85,6 +85,7 @@ class PermissionWorkload(Workload):
                 step.returned, step.outcome = self.client.now, DONE
                 return
             if response.code != rpc.REFUSED:
+                # The request may have reached a member, and may still take effect later.
                 step.is_tried_blindly = True
             await self._pause_and_switch_member()
 
@@ -100,6 +101,8 @@ class PermissionWorkload(Workload):
 
 
 class GuestWorkload(Workload):
+    """Sends random requests for the guests' keys as the user `guest`, whose permission comes and goes."""
+
     def __init__(self, world: World, client: Client, rnd: random.Random) -> None:
         super().__init__(world, client, rnd)
         client.user = GUEST

@@ -243,7 +243,7 @@ class SimDisk:
     # Common handling of every operation.
 
     def _step(self, operation: str, path: str, seconds: float) -> None:
-        """Begin a change: it takes time, and may fail."""
+        """Begin a change, which takes `seconds` on average. Raises: Dead at a crash; OSError for an injected error."""
         if self._process.is_dead:
             raise Dead
         volume = self.volume

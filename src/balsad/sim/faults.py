@@ -70,6 +70,7 @@ class Faults:
             self._chosen += ["stalled disk", "leader stalled"] * (1 + len(self._chosen) // 4)
 
     def begin(self) -> None:
+        """Schedule the next fault at a random time. Each fault calls this again."""
         self._later(self._random.expovariate(1.0 / self._world.plan.fault_every_s), self._next)
 
     def _later(self, seconds: float, action: Callable[..., object], *args: object) -> None:
@@ -232,7 +233,10 @@ class Faults:
         self._later(self._random.uniform(0.5, 4.0), setattr, volume, "sync_s", 0.000_2)
 
     def _stall_disk(self, machine: Machine, slow_s: float, stall_s: float) -> None:
-        """Stall a disk. If it is slow first, the member waits for it with its timers running."""
+        """Make a disk slow for `slow_s` seconds, and then block its syncs for `stall_s` seconds.
+
+        If it is slow first, the member moves its syncs to the helper, and so waits with its timers running.
+        """
         world, volume = self._world, machine.volume
         volume.sync_s = 0.03
 
@@ -287,6 +291,7 @@ class Faults:
         self._join_later()
 
     def _one_way(self) -> None:
+        """Cut one direction of some of the links of a random machine."""
         victim = self._victim().name
         for other in self._names():
             if self._random.random() < 0.7:
@@ -297,6 +302,7 @@ class Faults:
         self._join_later()
 
     def _split(self) -> None:
+        """Partition the machines into two random groups."""
         sides = {name: self._random.random() < 0.5 for name in self._names()}
         for source, side in sides.items():
             for other, other_side in sides.items():
@@ -314,6 +320,7 @@ class Faults:
         self._join_later()
 
     def _clients_cut(self) -> None:
+        """Partition a random machine from about half of the clients."""
         clients = [client.name for client in self._world.clients if self._random.random() < 0.5]
         self._world.network.isolate(self._victim().name, clients)
         self._join_later()
@@ -327,6 +334,7 @@ class Faults:
         self._later(rnd.uniform(1.0, 5.0), network.improve)
 
     def _transfer(self) -> None:
+        """Make the leader transfer its leadership to a random member."""
         leader = self._world.leader()
         if leader is None or leader.process is None:
             return

@@ -188,6 +188,7 @@ class Process(Loop):
             return now
         lag = self._read_up.get(connection)
         if lag is None:
+            # The later in the pause a connection's first data arrives, the sooner after the pause it is read.
             left = max(0.0, self._paused_until - now) / (self._paused_until - self._paused_at)
             lag = self._read_up[connection] = left * READ_UP_S_MAX
         return max(now, self._paused_until + lag)
@@ -201,6 +202,7 @@ class Process(Loop):
         return self._local_then + (self.now - self._world_then) * self._rate
 
     def world_time(self, local: float) -> float:
+        """Convert a time of this process's clock to global time."""
         return self._world_then + (local - self._local_then) / self._rate
 
     # Callbacks.

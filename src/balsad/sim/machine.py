@@ -39,6 +39,7 @@ UNIX_S_THEN: Final = 1_700_000_000.0
 SEGMENT_BYTES: Final = 48 * 1024
 APPLY_PAUSE_S: Final = 0.005
 SNAPSHOT_SLICE: Final = 8
+"""The number of rows, keys, leases or nodes of a snapshot that are handled in one event-loop iteration."""
 JOIN_AGAIN_S: Final = 1.0
 
 
@@ -89,6 +90,7 @@ class SimMember(Member):
         super().on_applied()
 
     def _record_lease_ends(self) -> None:
+        """Record in the history when a lease first disappears from any member."""
         before, self._lease_ids = self._lease_ids, {lease.id for lease in self.lessor.all_leases()}
         process = self._machine.process
         if process is not None:
@@ -119,6 +121,12 @@ class SimPeers(MemberPeers):
 
 
 class Machine:
+    """A host that runs one member at a time. Its `volume` outlives the member's processes.
+
+    `process` is None while the machine is down. `member` is set once it has booted, and `endpoint` once it serves
+    clients.
+    """
+
     def __init__(self, world: World, name: str, config: ServerConfig, seed: str) -> None:
         self.world = world
         self.name = name
@@ -127,7 +135,7 @@ class Machine:
         self.process: Process | None = None
         self.member: Member | None = None
         self.endpoint: Endpoint | None = None  # the endpoint that accepts calls
-        self._responding: Endpoint | None = None  # still serving some requests
+        self._responding: Endpoint | None = None  # like `endpoint`, but kept during `stop` for the open calls
         self.start_count = 0
         self.clock_rate = 1.0
         self.is_removed = False
@@ -172,6 +180,7 @@ class Machine:
         )
         failed = self._failing(process)
         config, existing = self.config, None
+        # A member that joins needs the member list from a running member that already knows it.
         if needs_existing(config, env):
             cluster = self.world.cluster_of(self)
             if cluster is None:
@@ -206,6 +215,7 @@ class Machine:
             member.start(lambda: self._serve(process, endpoint))
 
     async def _check_and_start(self, process: Process, endpoint: Endpoint, member: Member, joint: MemberPeers) -> None:
+        """Run the initial corruption check against the other members, and then start the member."""
         try:
             await joint.corruption.check_start()
         except StartError as error:
@@ -218,6 +228,7 @@ class Machine:
         self.start()
 
     def _serve(self, process: Process, endpoint: Endpoint) -> None:
+        """Begin to accept the calls of clients, because the member is ready."""
         if not process.is_dead:
             self.endpoint = self._responding = endpoint
             self.world.note("serving", self.name)
@@ -225,6 +236,8 @@ class Machine:
     # Ends.
 
     def _failing(self, process: Process) -> Callable[[BaseException], None]:
+        """Return the callback for a fatal error of this process. Only an injected disk error is not a violation."""
+
         def failed(error: BaseException) -> None:
             """End the process of a member that cannot continue."""
             if process.is_dead:

@@ -32,6 +32,7 @@ DIAL_EVERY_S: Final = 1.0
 REDIAL_S: Final = 0.1
 SNAPSHOT_BYTES_PER_S: Final = 20_000_000.0
 POST_WATCHED_S: Final = 0.2
+"""How often the sender of a snapshot checks whether the receiving process has ended."""
 SILENCE_S: Final = 5.0
 """A member that was silent for this long counts as not connected."""
 
@@ -121,7 +122,11 @@ class _Post:
 
 
 class SimLinks:
-    """server.peer_links.PeerLinks between simulated members."""
+    """The `PeerLinks` of one simulated member. `peers` is the world, in which it finds the other machines.
+
+    Two timers stand in for the reconnects of the real transport. `_dial` finds out that this member was removed, and
+    `_redial` that another member's process has ended.
+    """
 
     def __init__(self, peers: World, own: Machine, member: Member) -> None:
         self._peers = peers
@@ -202,7 +207,7 @@ class SimLinks:
         self._process.call_later(DIAL_EVERY_S, self._dial)
 
     def _dial(self) -> None:
-        """Reopen the streams. A removed member learns of its removal from the others."""
+        """Leave the cluster if a reachable member knows that this one was removed, as a real stream would show."""
         if self._stopped:
             return
         own, network = self._own, self._peers.network
@@ -219,7 +224,7 @@ class SimLinks:
         self._process.call_later(REDIAL_S, self._redial)
 
     def _redial(self) -> None:
-        """Connect again to members that cannot be reached; they may refuse."""
+        """Report to the driver each member whose URLs have all refused connections for long enough."""
         if self._stopped:
             return
         now = self._process.time()
@@ -248,6 +253,7 @@ class SimLinks:
         return peer.process is None and not peer.is_off and is_there
 
     def record_contact(self, member_id: int) -> None:
+        """Record a message from a member, for `active_since`. After a long silence it counts as newly connected."""
         now = self._process.time()
         since, last = self._contacts.get(member_id, (now, now))
         self._contacts[member_id] = (now if now - last > SILENCE_S else since, now)
@@ -264,6 +270,7 @@ class SimLinks:
         self._unreachable = {}
 
     def send_snapshot(self, message: Message, db: BackendSnapshot) -> None:
+        """Send a snapshot message with its database. The result reaches raft through `_report_snapshot`."""
         content = db.read(0, db.size)
         db.close()
         peers = self._peers

@@ -84,6 +84,7 @@ class MembershipWorkload(Workload):
         return list(rpc_pb2.MemberListResponse.FromString(response.message).members)
 
     async def _add(self, *, is_learner: bool) -> None:
+        """Add a new machine to the cluster, and start it unless the request was certainly refused."""
         machine = self.world.install()
         request = rpc_pb2.MemberAddRequest(peerURLs=[machine.url], isLearner=is_learner)
         response = await self._change("MemberAdd", request.SerializeToString())
@@ -91,6 +92,7 @@ class MembershipWorkload(Workload):
             machine.is_removed = True
             return
         if response.code == OK and self.world.plan.is_seeded and (leader := self.world.leader()) is not None:
+            # The new member starts with a prebuilt data directory (see `seeding`).
             added = rpc_pb2.MemberAddResponse.FromString(response.message).member.ID
             kind = "seeded" if hand_data(self.client, leader, machine, added) else "not seeded"
             self.world.changes[kind] = self.world.changes.get(kind, 0) + 1
@@ -120,6 +122,7 @@ class MembershipWorkload(Workload):
         await self._add(is_learner=self.random.random() < 0.7)
 
     async def _move(self, member: rpc_pb2.Member) -> None:
+        """Give a member a new peer URL. The old one keeps working unless the change is confirmed."""
         machine = self.world.peer_at(member.peerURLs[0])
         if machine is None:
             return

@@ -2,6 +2,9 @@
 
 A request travels to the other machine, is handled in its process, and the response travels back. Where a packet is
 lost, or no member runs there, the request fails after a while.
+
+`joint` is the `MemberPeers` of the other machine, which is its member's side of the peer protocol. An `Ask` is a
+request: a function that runs there with that object.
 """
 
 from __future__ import annotations
@@ -62,7 +65,7 @@ class SimPeerClient(PeerClient):
         pass
 
     async def _ask_one(self, urls: Iterable[str], ask: Ask[T], timeout_s: float) -> T:
-        """Raises: RequestError, PeerRequestError."""
+        """Try the URLs in order, and return the first response. Raises: RequestError, PeerRequestError."""
         error: Exception = PeerRequestError("no peer URLs")
         for url in urls:
             try:
@@ -72,6 +75,7 @@ class SimPeerClient(PeerClient):
         raise error
 
     async def _ask_at(self, url: str, ask: Ask[T], timeout_s: float) -> T:
+        """Run `ask` at the machine with this URL. The first of its response, a failure and the timeout counts."""
         world, process = self._world, self._process
         network, timeline = world.network, world.timeline
         peer = world.peer_at(url)
@@ -154,11 +158,13 @@ class SimPeerClient(PeerClient):
 
 
 async def _catch_up(joint: MemberPeers) -> None:
+    """Wait for `MemberPeers.wait_applied`, for at most APPLY_S_MAX. Raises: TimeoutError."""
     async with asyncio.timeout(APPLY_S_MAX):
         await joint.wait_applied()
 
 
 async def _outcome(ask: Ask[Any], joint: MemberPeers) -> tuple[Any, Exception | None]:
+    """Run a request, and return its result and its error as the sender would see them over HTTP."""
     try:
         return await ask(joint), None
     except _FORWARDED_ERRORS as error:

@@ -60,7 +60,11 @@ class Line(Protocol):
 
 
 class SimCall(Call):
-    """A call whose other end is a simulated client."""
+    """A call whose other end is a simulated client.
+
+    It overrides the methods of `Call` that need an HTTP/2 connection, and keeps their meaning. Output is a queue of
+    actions, which `line` runs at the client.
+    """
 
     def __init__(self, endpoint: Endpoint, headers: Headers, responses: ResponseSink, line: Line) -> None:
         self.headers = headers
@@ -151,6 +155,7 @@ class SimCall(Call):
         self._queue(lambda: self.responses.on_end(code, text))
 
     def _queue(self, action: Callable[[], None]) -> None:
+        """Queue an action for the client, or hold it back and report a backlog while the client does not read."""
         if self.reads:
             self.endpoint.queue(self, action)
         else:
@@ -187,6 +192,7 @@ class Endpoint:
         self.calls: dict[SimCall, None] = {}
         self._headers: dict[tuple[str, bytes], Headers] = {}
         self._ready: list[tuple[SimCall, Callable[[], None]]] = []
+        """The output that waits for `flush`: each call, with the action to run at its client."""
         self._flush_is_due = False
 
     def headers(self, path: str, token: bytes) -> Headers:
@@ -240,6 +246,7 @@ class Endpoint:
             call.line.carry(call, action)
 
 
+# The codes and texts of errors that prove that a request had no effect.
 _CERTAIN: Final = frozenset(
     (
         Code.INVALID_ARGUMENT,

@@ -36,7 +36,7 @@ NOT_ALLOWED: Final = "not allowed"
 
 
 class _Stream:
-    """One stream with one watch on it, as the client sees it."""
+    """One stream with one watch on it. It is the call's `ResponseSink`, and records the responses in `session`."""
 
     def __init__(self, watcher: Watcher, session: WatchSession) -> None:
         self.watcher = watcher
@@ -44,6 +44,7 @@ class _Stream:
         self.ended: asyncio.Future[None] = watcher.client.process.create_future()
         self.created: asyncio.Future[None] = watcher.client.process.create_future()
         self._parts: list[WatchEvent] = []
+        """The events of the fragments so far, until the last fragment of their response arrives."""
 
     def on_message(self, raw: bytes) -> None:
         response = rpc_pb2.WatchResponse.FromString(raw)

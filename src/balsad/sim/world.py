@@ -49,6 +49,8 @@ Plant = Callable[["World", "Machine", "Member"], None]
 
 
 class World:
+    """One simulated run. `run` executes it; afterwards `violations` has the rules that were broken."""
+
     def __init__(self, seed: int, plan: Plan | None = None, *, plant: Plant | None = None) -> None:
         self.seed = seed
         self.plan = plan if plan is not None else plan_of(seed)
@@ -234,6 +236,7 @@ class World:
         return self
 
     def _run(self) -> None:
+        """Run the workloads with faults, clear the faults, wait until the cluster converges, and read its state."""
         for machine in self.machines:
             machine.start()
         self._start_clients()
@@ -329,6 +332,7 @@ class World:
         return False
 
     def _state(self) -> str:
+        """Describe each machine, for the text of a violation."""
         parts = [f"{self._running_workloads} clients busy"]
         for machine in self.machines:
             member = machine.member
@@ -376,6 +380,8 @@ class World:
             self.history.finals.append(await self._read_final_state(client, machine, revision))
 
     async def _read_final_state(self, client: Client, machine: Machine, revision: int) -> FinalState:
+        """Read a member's keys, leases and applied index, and its hash at `revision`."""
+
         async def ask(path: str, message: bytes) -> bytes:
             response = await client.ask(machine, "/etcdserverpb." + path, message, 5.0)
             if response.code != OK:

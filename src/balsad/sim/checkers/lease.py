@@ -20,6 +20,7 @@ SHOWN_MAX = 5
 
 
 def check_leases(history: History, truth: Truth) -> list[str]:
+    """Return the first violations of the lease guarantees, as sentences; none if the history is correct."""
     wrong: list[str] = []
     by_lease: dict[int, list[LeaseStep]] = {}
     for step in history.leases:
@@ -39,7 +40,7 @@ Deletions = dict[bytes, tuple[int, float]]
 
 
 def _ends(history: History, truth: Truth) -> dict[int, Deletions]:
-    """The deletions of leases' keys that watches reported, except those by clients."""
+    """Return, by lease, the deletions of its keys that watches reported and that no client can have caused."""
     client_write_revisions = acknowledged_revisions(history)
     indeterminate = [operation.request for operation in history.operations if operation.outcome == UNKNOWN]
     changes_by_key: dict[bytes, dict[int, KeyValue | None]] = {}

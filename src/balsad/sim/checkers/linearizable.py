@@ -7,6 +7,9 @@ of the past, serializable reads and watch events show the state at a revision, w
 A revision is claimed if a completed write has reported it, and free otherwise. The keys are divided into parts that no
 write connects, and each part is searched on its own (`search`).
 
+An observation whose revision is known has a rank, which is its position in the order: twice the revision for a write,
+and one more for a read.
+
 The result is the ground truth for the other checkers: every event of every revision.
 """
 
@@ -90,6 +93,7 @@ class Truth:
 
 
 def check_linearizable(history: History) -> tuple[Truth, list[str]]:
+    """Return the changes of every revision, and the violations as sentences; none if the history is linearizable."""
     truth = Truth()
     wrong = _check_order(history)
     claimed = acknowledged_revisions(history)
@@ -199,7 +203,11 @@ def _parts(history: History) -> list[Part]:
 
 
 def _values(history: History) -> tuple[dict[tuple[bytes, bytes], set[int]], dict[int, set[bytes]]]:
-    """The revisions at which unique values were seen, and the keys that were seen to change at each."""
+    """The revisions at which unique values were seen, and the keys that were seen to change at each.
+
+    The first result maps (key, value) to its revisions, for pairs that only one put has written. It places an
+    indeterminate put. The second result maps a revision to keys.
+    """
     values: dict[tuple[bytes, bytes], set[int]] = {}
     writes: dict[int, set[bytes]] = {}
 
@@ -367,6 +375,7 @@ def _all_keys(request: Request) -> set[bytes]:
 
 
 def _lease_items(step: LeaseStep, claimed: set[int]) -> Iterator[Item[Observation]]:
+    """Yield the end of a lease that this step allows: an optional expiry after a grant, or a completed revocation."""
     if step.kind == "grant" and step.outcome != REFUSED:
         yield Item(Ended(step.lease), step.invoked, NEVER, must_be=False)
     elif step.kind == "revoke" and step.outcome == DONE and step.revision not in claimed:
@@ -417,6 +426,8 @@ def _step(part: Part, free: list[int], state: State, what: Observation, next_ran
             if max(state.written + 1, state.reached) <= what.revision:
                 yield state.write(what.revision, part.apply(state.kvs, what.revision, what.request)[0])
         case Ended() if what.revision:
+            # This is a revocation. If the lease has keys here, it deletes them at its revision. Otherwise it only shows
+            # that the store has reached that revision.
             ended = state.ended | {what.lease}
             kvs = part.expire(state.kvs, what.lease)
             if kvs != state.kvs:
@@ -424,12 +435,14 @@ def _step(part: Part, free: list[int], state: State, what: Observation, next_ran
                     yield state.write(what.revision, kvs, ended)
             elif state.reached <= what.revision and (next_rank is None or next_rank > _write_rank(what.revision)):
                 yield state.reach(what.revision)._replace(ended=ended)
+        # This is an expiry, which may have happened at any free revision.
         case Ended():
             kvs = part.expire(state.kvs, what.lease)
             if kvs != state.kvs:
                 for revision in _free_for(free, state, next_rank):
                     yield state.write(revision, kvs, state.ended | {what.lease})
         case Lost():
+            # A put with a lease that has ended is refused, so it cannot have taken effect now.
             if isinstance(what.request, Put) and what.request.lease in state.ended:
                 return
             for revision in _free_for(free, state, next_rank):

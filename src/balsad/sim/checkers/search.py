@@ -62,6 +62,7 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
     returns = [NEVER] * (len(ranked) + 1)
     for at in range(len(ranked) - 1, -1, -1):
         returns[at] = min(returns[at + 1], ranked[at].returned)
+    # `free` has the operations without a rank. Bit i of the mask says that `free[i]` must be in the order.
     required_mask = sum(1 << at for at, item in enumerate(free) if item.must_be)
     certain = [(at, item) for at, item in enumerate(free) if item.must_be]
     # Newest first: an operation that was pending for long usually had no effect.

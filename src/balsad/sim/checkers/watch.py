@@ -22,6 +22,7 @@ SHOWN_MAX = 5
 
 
 def check_watches(history: History, truth: Truth) -> list[str]:
+    """Return the first violations of the watch guarantees, as sentences; none if the history is correct."""
     wrong: list[str] = []
     checker = _WatchChecker(history, truth)
     for watch in history.watches:
@@ -51,6 +52,8 @@ class _WatchChecker:
         yield from self._check_end(watch)
 
     def _check_messages(self, watch: WatchSession) -> Iterator[str]:
+        """Find responses and events that are out of order, repeated or wrong."""
+        # The watch has promised that no more events follow up to this revision.
         complete_up_to = watch.first_revision - 1
         # A lagging member may be behind the start of the watch, but not behind a revision that it reported.
         reported_revision = 0
@@ -81,9 +84,11 @@ class _WatchChecker:
                 yield f"a header of revision {message.revision} over events of {complete_up_to}"
 
     def _check_event(self, watch: WatchSession, event: WatchEvent, at: float) -> Iterator[str]:
+        """Compare an event that arrived at time `at`, and its previous value, with what really happened."""
         kv = event.kv
         if not covers(watch.key, watch.end, kv.key):
             yield f"an event of {kv.key!r}"
+        # The linearizability checker found no order for this key, so there is nothing to compare with.
         if kv.key not in self._truth.keys:
             return
         happened = self._truth.events.get(kv.mod, {})
@@ -110,6 +115,7 @@ class _WatchChecker:
         return previous
 
     def _may_be_compacted(self, revision: int, at: float) -> bool:
+        """Whether a compaction that was requested by time `at` may have removed this revision."""
         return any(
             compaction.revision > revision and compaction.outcome != REFUSED and compaction.invoked <= at
             for compaction in self._history.compactions
