@@ -238,8 +238,10 @@ class Listings:
                 await asyncio.wait([listing.reading], timeout=WAIT_S)
             if listing.keys or listing.is_complete:
                 break
+        if listing.reading.cancelled():  # the cache was cleared meanwhile
+            return await self.get(prefix, state, since)
         if listing.reading.done() and listing.reading.exception() is not None:
-            self._lists.remove(listing)
+            self._lists = [other for other in self._lists if other is not listing]
             listing.reading.result()  # raises that error
         return listing
 

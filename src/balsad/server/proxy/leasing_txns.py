@@ -20,7 +20,6 @@ REVOKE: Final = b"REVOKE"
 OPERATIONS_MAX: Final = 128
 """Limit of a transaction and those inside it, by the default of --max-txn-ops."""
 
-_Place = Callable[[bytes, bytes], Range]
 _Compare = rpc_pb2.Compare
 _Op = rpc_pb2.RequestOp
 
