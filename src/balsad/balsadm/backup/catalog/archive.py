@@ -1,6 +1,10 @@
 """The full backups in a target: manifests, parts and the results of verifications.
 
 Which cluster and history a backup belongs to, and which one is the newest, is decided in model.py.
+
+A backup is a directory that is named by its time. Its snapshot is cut into *pieces*; a *part* is one piece as it is
+stored, compressed and perhaps encrypted. *Identities* are the secret keys that decrypt parts. The manifest is written
+last, so a directory without one is an unfinished backup.
 """
 
 from __future__ import annotations
@@ -41,8 +45,11 @@ FAILURE: Final = "failure-"
 CHAIN_VERDICT: Final = "changes-"
 """The prefix of a file that says whether the previous backup and the segments after it reproduce this backup."""
 CLAIMS: Final = "claims/"
+"""The prefix of the files by which hosts agree on who takes a backup; see coordination/claims.py."""
 CONTENTS: Final = "contents"
+"""The file with a backup's table of contents."""
 LATEST: Final = "latest"
+"""The name by which a command selects the newest backup."""
 INCOMPLETE_AGE: Final = timedelta(days=1)
 """The age from which the files of a backup without a manifest are removed."""
 Failures = list[tuple[str, dict[str, Any]]]
@@ -270,6 +277,7 @@ class Archive:
             self.damage.add(name)
 
     def _part(self, backup: Backup, number: int, identities: Sequence[Any], *, unpacked: bool) -> bytes:
+        """Read and check one part. Returns its piece of the snapshot if `unpacked` is set, and otherwise nothing."""
         manifest, name = backup.manifest, part_name(backup.name, number)
         data = self._checked(backup, name, manifest.parts[number - 1].sha256)
         return self._unpacked(backup, name, data, identities) if unpacked else b""
@@ -307,7 +315,10 @@ class Archive:
     def write_verdict(
         self, name: str, kind: str, found: Mapping[str, object], failures: Failures, at: datetime
     ) -> None:
-        """Store the result of a verification beside a backup. `kind` is VERIFIED_PREFIX, FAILURE or CHAIN_VERDICT."""
+        """Store the result of a verification beside a backup. `kind` is VERIFIED_PREFIX, FAILURE or CHAIN_VERDICT.
+
+        `name` is the backup's name, and `found` has further fields for the file.
+        """
         listed = [{"id": finding, "facts": facts} for finding, facts in failures]
         record = {"at": manifests.format_time(at), **found, "failures": listed}
         stamp = at.astimezone(UTC).strftime(manifests.NAME_FORMAT)

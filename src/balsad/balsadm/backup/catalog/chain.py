@@ -74,6 +74,8 @@ class NoChainError(Exception):
 def following(segments: Iterable[Segment], revision: int) -> list[Segment]:
     """The consecutive segments after a revision, each reaching as far as possible."""
     consecutive: list[Segment] = []
+    # `revision` advances to the end of `consecutive`. `best` is the segment that reaches furthest among those that
+    # continue it. It is accepted once a segment begins too late to compete with it.
     best: Segment | None = None
     for segment in sorted(segments):
         if segment.last <= revision:
@@ -154,6 +156,7 @@ def longest_chains(bases: Sequence[Base], segments: Sequence[Segment]) -> Iterat
     first = min((segment.first for segment in segments), default=NO_LIMIT)
     for base in sorted(bases, key=lambda base: base.position):
         if previous is None or base.revision >= previous.revision or base.limit != previous.base.limit:
+            # A backup that ends before the oldest segment, with a gap, cannot be extended: the search is skipped.
             previous = extend(base, segments if base.revision + 1 >= first else ())
             yield previous
 
@@ -164,6 +167,7 @@ def spans(bases: Sequence[Base], segments: Sequence[Segment]) -> list[Span]:
     for chain in longest_chains(bases, segments):
         base = chain.base
         last_ms = chain.segments[-1].time_ms if chain.segments else base.time_ms
+        # A backup also contains its uncompacted revisions. If they reach back to the last span, it continues that.
         if restorable and base.compacted <= restorable[-1].last + 1:
             previous = restorable[-1]
             if chain.revision > previous.last:

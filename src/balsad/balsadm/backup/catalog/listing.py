@@ -33,6 +33,7 @@ from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target, descending, 
 SUMMARIES: Final = "cache/segments/"
 _FORMAT: Final = 1
 _UNSUMMARIZED_MAX: Final = 500
+"""A new summary is due when more segments than this follow the newest one."""
 _REAL_SEGMENTS: Final = 2
 """The newest segments are left out of a summary, because they are read."""
 _HOUR_MS: Final = 3_600_000
@@ -74,8 +75,10 @@ class _Listing:
         """By directory: a revision whose segment is needed, but may begin before the start."""
         window_s = self._scope.window_s
         self._horizon_ms = 0 if window_s is None else int((time.time() - window_s) * 1000)
+        """The earliest time that the reader needs; 0 if it needs every time."""
 
     def run(self) -> list[Item]:
+        """List the target, and return the files in the order of names."""
         after: str | None = ""
         while after is not None:
             after = self._list_from(after)
@@ -174,11 +177,13 @@ class _Listing:
         return ordered[0] if ordered else None
 
     def _segments(self, directory: str) -> list[Segment]:
+        """Return the segments of a directory among the files that were listed so far."""
         prefix = f"{SEGMENTS_PREFIX}{directory}/"
         in_directory = (item for item in self._items if item.name.startswith(prefix))
         return list(filter(None, (parse_name(item.name.removeprefix(prefix), item.size) for item in in_directory)))
 
     def _replace_segments(self, directory: str, segments: Sequence[Segment]) -> None:
+        """Drop the files that were listed so far in a directory, and put these segments in their place."""
         prefix = f"{SEGMENTS_PREFIX}{directory}/"
         self._items = [item for item in self._items if not item.name.startswith(prefix)]
         self._items += [Item(prefix + segment.name, segment.size) for segment in segments]
@@ -202,6 +207,7 @@ def _newest_summary(items: Iterable[Item], directory: str) -> str:
 
 
 def _next_revision(summary: str) -> int:
+    """Return the revision NEXT in the file name of a summary."""
     return of_descending(summary.rpartition("/")[2].removesuffix(".json"))
 
 

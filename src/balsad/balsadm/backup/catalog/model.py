@@ -6,6 +6,9 @@
 
 A *segment* has the changes of a range of revisions. An *observation* records the cluster's revision and users at one
 time. A backup is *continuous* if it was proved to continue the data that its timeline had before.
+
+An *archiver* is the process that stores segments. After each one it writes a *high-water mark* with the last revision,
+which reveals a segment that is lost later. A *legacy* backup is one whose manifest names no timeline.
 """
 
 from __future__ import annotations
@@ -95,6 +98,7 @@ class StoredTimeline:
         return [self.base_of(backup) for backup in self.backups if backup.is_usable]
 
     def base_of(self, backup: Backup) -> Base:
+        """Describe one of this timeline's full backups as the start of a chain."""
         manifest = backup.manifest
         auth = manifest.observation.auth
         revisions = manifest.revision, manifest.compacted
@@ -112,6 +116,7 @@ class StoredTimeline:
             return manifest.revision  # It names no timeline, so nothing shows that it belongs here.
         if self._unproved_sequences.get(manifest.revision, 0) > manifest.sequence:
             return manifest.revision  # The segments after this revision continue the later backup.
+        # The chain stops before the first later range of segments that failed to reproduce a backup.
         return min(
             (gap.first - 1 for gap in self.distrusted.values() if gap.last > manifest.revision), default=NO_LIMIT
         )
@@ -132,12 +137,18 @@ class StoredTimeline:
 
     @property
     def is_directory_lost(self) -> bool:
-        """Segments were stored, but no mark shows how far. Retention never removes the last mark."""
+        """Whether the segment directory has disappeared.
+
+        Segments were stored, but no mark shows how far. Retention never removes the last mark.
+        """
         return bool(self.changes_entry) and not self.mark
 
     @property
     def is_partial_copy(self) -> bool:
-        """The newest backup is there, but neither of the two files in `timelines/` that were written for it."""
+        """Whether the target looks like an incomplete copy of another one.
+
+        The newest backup is there, but neither of the two files in `timelines/` that were written for it.
+        """
         named = [backup.name for backup in self.backups if backup.manifest.timeline is not None]
         return self.is_record_missing and bool(named) and all(entry.name != named[0] for entry in self.entries)
 
@@ -162,6 +173,7 @@ class StoredTimeline:
 
         The cluster was then restored, and a stalled archiver stored the discarded writes afterwards.
         """
+        # Without `taken_ms`, a backup's time is from its host's clock, and cannot be compared with a segment's.
         by_host_clock = {backup.name for backup in self.backups if not backup.manifest.taken_ms}
         for name, seen in self._backup_observations.items():
             if chain.base.revision <= seen.revision < chain.revision and name not in by_host_clock:
@@ -226,6 +238,7 @@ class StoredTimeline:
 
     @property
     def names(self) -> set[str]:
+        """The cluster names under which this timeline was written; empty for a cluster without a name."""
         return {
             self.timeline.cluster,
             self.adopted_name,
@@ -318,12 +331,14 @@ class Catalog:
         roots: dict[str, str] = {}  # by timeline ID: the ID of its oldest ancestor
         for stored in self.timelines:
             roots[stored.timeline.id] = roots.get(stored.timeline.parent, stored.timeline.id)
+        # By root ID: the name of the oldest named timeline that descends from it.
         root_names = {
             roots[stored.timeline.id]: min(stored.names) for stored in reversed(self.timelines) if stored.names
         }
         groups: dict[str, list[StoredTimeline]] = {}
         for stored in self.timelines:
             root = roots[stored.timeline.id]
+            # A family of timelines without any name is grouped by its root, and is shown under its cluster ID.
             inherited_name = root_names.get(root, _UNNAMED + root)
             groups.setdefault(min(stored.names, default=inherited_name), []).append(stored)
         return [
@@ -443,6 +458,7 @@ def assign_backups(
     stored = []
     for timeline in sorted(timelines.values(), key=lambda timeline: (timeline.sequence, timeline.started_ms)):
         sharing_directory = [other for other in timelines.values() if other.directory == timeline.directory]
+        # Legacy timelines with one cluster ID share a directory. Its segments belong to the named ones, if any.
         owners = [other for other in sharing_directory if other.cluster] or sharing_directory
         directory = directories.get(timeline.directory) if timeline in owners else None
         stored.append(

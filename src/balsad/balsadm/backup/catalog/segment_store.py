@@ -46,7 +46,9 @@ _AGE_HEADER_BYTES_MAX: Final = 16 << 10
 _MAGIC: Final = ((b"age-encryption.org/v1", AGE), (b"\x28\xb5\x2f\xfd", ZSTD), (b"\x1f\x8b", GZIP))
 _ELECTION: Final = "followers/"
 _ENDED: Final = "-ended"
+"""The suffix of the empty file beside an election file that shows that its archiver has resigned."""
 _FROM: Final = "-from-"
+"""Precedes a revision in the name of an empty file: the first one that the turn's archiver will store."""
 _HEARTBEAT: Final = "-beat-"
 _ELECTIONS_KEPT: Final = 20
 _PULSES: Final = "pulses/"
@@ -141,7 +143,9 @@ class ChangeStore:
         self._mark = mark
         self._candidates: dict[int, Candidate] = {}
         self._own_election = 0
+        """The number of the turn that this store has won; 0 if it has won none."""
         self._election_data = b""
+        """The contents of that turn's election file."""
         self._records = records
 
     # ---- segments
@@ -175,6 +179,7 @@ class ChangeStore:
         return data
 
     def unpacked(self, segment: Segment, data: bytes) -> bytes:
+        """Decrypt and decompress a segment's bytes. Raises SegmentDamagedError, SegmentEncryptedError."""
         try:
             return self._unpack(segment, data)
         except UnreadableError as error:
@@ -216,6 +221,7 @@ class ChangeStore:
         return in_order(lambda segment: (segment, self.read(segment)), segments)
 
     def moments(self, segment: Segment) -> list[Moment]:
+        """Read the times at which a segment's revisions were reached. Raises one of UNREADABLE."""
         try:
             recorded = moments(self.read(segment))
         except SegmentError as error:
@@ -239,7 +245,7 @@ class ChangeStore:
     # ---- observations
 
     def put_record(self, record: Record) -> None:
-        """Raises ReplacedError."""
+        """Store an observation or a delay, as an empty file whose name has the data. Raises ReplacedError."""
         self.check_elected()
         self.target.put_new(self._records + record.name, b"")
 
@@ -250,13 +256,14 @@ class ChangeStore:
     # ---- the high-water mark
 
     def put_mark(self, anchor: Anchor) -> None:
+        """Write a high-water mark. The first call also creates the file `entry`."""
         self.target.put_new(self._mark_name(anchor.revision), encode_checksummed(asdict(anchor), _MARK_FORMAT))
         if self._unwritten_entry:
             self.target.put_new(self._unwritten_entry, b"")
             self._unwritten_entry = ""
 
     def read_mark(self, revision: int) -> Anchor | None:
-        """None if the mark is missing or damaged."""
+        """Return the anchor in the mark of a revision; None if the mark is missing or damaged."""
         try:
             return of_plain(
                 Anchor, decode_checksummed(read_record(self.target, self._mark_name(revision)) or b"", _MARK_FORMAT)
@@ -365,6 +372,7 @@ class ChangeStore:
         return Pulses(self, self._own_election)
 
     def is_replaced(self) -> bool:
+        """Whether another archiver has won the turn after this store's own."""
         return read_record(self.target, self._election_name(self._own_election + 1)) is not None
 
     def end_turn(self) -> None:
@@ -372,6 +380,7 @@ class ChangeStore:
         self.target.put_new(self._election_name(self._own_election) + _ENDED, b"")
 
     def _candidate(self, number: int) -> Candidate:
+        """Read and cache a turn's election file. A missing or damaged one gives the defaults."""
         if number not in self._candidates:
             try:
                 fields = parse_json(read_record(self.target, self._election_name(number)) or b"")
@@ -423,5 +432,6 @@ class Pulses:
 
 
 def _numbers_after(separator: str, names: Iterable[str]) -> list[int]:
+    """Return the number that follows `separator` in each name that ends with both."""
     suffixes = (name.partition(separator)[2] for name in names)
     return [int(suffix) for suffix in suffixes if suffix.isdecimal()]

@@ -5,6 +5,9 @@ timelines/ID/SEQUENCE-REVISION-AUTH-NAME a file for each full backup of the time
 timelines/ID/seen-..., late-...          see observations.py
 timelines/ID/changes-SEQUENCE            an empty file: segments were stored, by an archiver started before that backup
 timelines/ID/name-HEX                    an empty file: an archiver continued an unnamed timeline under this name
+
+An *anchor* has digests of a timeline's last revisions, by which a cluster proves that it continues the timeline. A
+*mark* is the file in which an archiver records the anchor of the last revision that it stored.
 """
 
 from __future__ import annotations
@@ -140,6 +143,7 @@ def _read_directories(
         if timeline.id in ids_with_changes and not has_mark and timeline.directory not in archive.skipped:
             listed_directories |= _directories(archive.target.list(f"{SEGMENTS_PREFIX}{timeline.directory}/"))
     parents = {timeline.parent for timeline in timelines}
+    # A timeline with a child has ended. If it has no segments left, listing it again would find none.
     ended = {timeline.directory for timeline in timelines if timeline.id in parents}
     return {
         name: directory if name in ended and not directory.segments else _settled(archive, name, directory)
@@ -172,6 +176,7 @@ def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
 
 
 def _read_record(archive: Archive, sequence: int) -> tuple[Timeline, Anchor] | None:
+    """Read a timeline's record and its anchor. Returns None if the file is gone or damaged; damage is recorded."""
     name = record_file(sequence)
     if (data := archive.metadata.get(name)) is None:
         return None
@@ -197,6 +202,7 @@ def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
 
 
 def _read_entry(archive: Archive, timeline_id: str, entry: BackupEntry) -> BackupEntry:
+    """Add the observation from an entry's file, if that is intact. It stands in for a lost manifest."""
     data = archive.metadata.get(_entry_name(timeline_id, entry)) or b""
     record = parse_record(data.decode(errors="replace"))
     if isinstance(record, Observation) and record.revision == entry.revision:
@@ -215,6 +221,7 @@ def _records(items: Iterable[Item]) -> defaultdict[str, list[Record]]:
 
 
 def _directories(items: Iterable[Item]) -> dict[str, SegmentDirectory]:
+    """Group the segments and the highest mark in a listing by segment directory."""
     segments: dict[str, list[Segment]] = {}
     marks: dict[str, int] = {}
     for item in items:
@@ -290,6 +297,7 @@ def backup_anchor(stored: StoredTimeline) -> Anchor:
 def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
     """The anchor that a cluster must match to continue a timeline."""
     anchors = list(filter(None, [segment_anchor(store, stored), backup_anchor(stored)]))
+    # Of two anchors at one revision, the one with more digests is used.
     newest = max(anchors, key=lambda anchor: (anchor.revision, -anchor.first))
     return replace(newest, index=max(anchor.index for anchor in anchors))
 
@@ -329,7 +337,7 @@ def create_timeline(target: Target, catalog: Catalog, planned: Timeline, anchor:
 
 
 def write_record(target: Target, timeline: Timeline, anchor: Anchor) -> bool:
-    """Returns False if the timeline's sequence number has a record."""
+    """Store the record of a timeline. Returns False if its sequence number already has one."""
     data = encode_checksummed({**asdict(timeline), "anchor": asdict(anchor)}, FORMAT)
     return put_exclusive(target, record_file(timeline.sequence), data)
 
@@ -357,6 +365,7 @@ def _entry_name(timeline_id: str, entry: BackupEntry) -> str:
 
 
 def _entry_of(manifest: Manifest) -> str:
+    """Return the name of the file that lists a full backup in its timeline."""
     assert manifest.timeline is not None
     entry = BackupEntry(manifest.sequence, manifest.revision, manifest.auth_revision or 0, manifest.name)
     return _entry_name(manifest.timeline.id, entry)

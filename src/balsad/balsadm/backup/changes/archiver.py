@@ -274,6 +274,7 @@ class Archiver:
             return
         if not self._win_election(attempt, store, current):
             return
+        # The watch starts at `resume`. The cluster must also match `newest`, which may be a later full backup's.
         resume = timelines.segment_anchor(store, current) or timelines.backup_anchor(current)
         if current.timeline.is_restored and resume.revision == current.timeline.start_revision:
             self._new_anchor = resume  # It has no events to compare, but only that restore has this cluster ID.
@@ -419,6 +420,7 @@ class Archiver:
         return has_won and not is_stale
 
     def _may_replace(self, turn: Election) -> bool:
+        """Whether a turn can be taken over at once: it has ended, is this archiver's own, or uses a replaced key."""
         return turn.runner in self._own_runners or self._has_replaced_key(turn)
 
     def _has_replaced_key(self, turn: Election) -> bool:

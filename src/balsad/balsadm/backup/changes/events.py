@@ -1,4 +1,7 @@
-"""The events that an archiver reports. Each has the text `follow.ID`; the listener may be called from any thread."""
+"""The events that an archiver reports. Each has the text `follow.ID`; the listener may be called from any thread.
+
+An *archiver* stores every change of a cluster in a target; see archiver.py.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +44,8 @@ class Archiving(Event):
 
 @dataclass(frozen=True)
 class Standby(Event):
+    """Another archiver is active, and this one waits to take over."""
+
     ID = "standby"
     host: str
     """The host of the active archiver."""
@@ -48,6 +53,8 @@ class Standby(Event):
 
 @dataclass(frozen=True)
 class Replaced(Event):
+    """Another archiver has taken over from this one."""
+
     ID = "replaced"
 
 
@@ -79,11 +86,15 @@ class Interrupted(Failure):
 
 @dataclass(frozen=True)
 class Resumed(Event):
+    """The error that `Interrupted` reported is over."""
+
     ID = "resumed"
 
 
 @dataclass(frozen=True)
 class CatchingUp(Event):
+    """The archiver is far behind, and reads the changes from revision `first` on from a snapshot."""
+
     ID = "catching-up"
     first: int
 
@@ -118,6 +129,8 @@ class TargetRecovered(Event):
 
 @dataclass(frozen=True)
 class OutboxFull(Event):
+    """The local queue at `path` has reached its limit. No changes are read until the target accepts some."""
+
     ID = "outbox-full"
     path: str
 
@@ -142,11 +155,18 @@ class DeleteRefused(Failure):
 
 
 class BackupCause(StrEnum):
+    """Why a full backup is due. `scheduler.backup_cause` decides it."""
+
     FIRST = "first"
+    """The timeline has no usable full backup."""
     GAP = "gap"
+    """The stored files do not lead to the timeline's last revision."""
     DAMAGE = "damage"
+    """The newest full backup or the timeline's record is damaged or lost."""
     USERS = "users"
+    """Users, roles or the authentication switch have changed, which segments do not record."""
     KEY = "key"
+    """The encryption keys have changed."""
     SCHEDULE = "schedule"
 
 

@@ -2,6 +2,9 @@
 
 The events are not decoded: their bytes are copied into the segment after a check of revision and lease. The watch does
 not ask for fragments, so each response holds whole revisions.
+
+A stream begins with the *overlap*: the last stored revisions, which are delivered again to prove that the cluster still
+has the same history. An *anchor* holds their digests. A *moment* records when a revision was reached.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ class SegmentBuilder:
         self.lag = LagTracker(time_ms)
         """The caller adds the cluster's revision at known times. The arrival of an event proves nothing about lag."""
         self._first = next_revision
+        """The first revision of the segment that is being collected."""
         self._events: list[bytes] = []
         self._moments: list[Moment] = []
         self._backlog_end = 0
@@ -59,6 +63,7 @@ class SegmentBuilder:
         self._known_leases: dict[int, None] = {}
         """An ordered set: the oldest is forgotten first."""
         self._digests: dict[int, str] = {}
+        """By revision: the digests for the next anchor, which may reach back into earlier segments."""
 
     def restart(self, cluster_revision: int, digests: Mapping[int, str]) -> None:
         """A new stream begins. The times of revisions up to `cluster_revision` are known only as a range.
@@ -126,7 +131,11 @@ class SegmentBuilder:
     def cut(
         self, ttls: Mapping[int, int], term: int = 0, lists: Sequence[LeaseList] = ()
     ) -> tuple[Segment, bytes, Anchor] | None:
-        """A segment of all collected revisions, with the TTLs of new leases; None if there are no revisions."""
+        """A segment of all collected revisions, with the TTLs of new leases; None if there are no revisions.
+
+        Returns the segment's name, its uncompressed bytes and the anchor at its end, and starts the next segment.
+        `lists` are the lists of live leases to store in it, and `term` is the cluster's Raft term.
+        """
         if not self._moments:
             return None
         leases = [encode_lease_ttl(lease, ttl) for lease, ttl in ttls.items()]

@@ -1,4 +1,8 @@
-"""An archiver's observations of the cluster. Neither an idle period nor a change of users produces a watch event."""
+"""An archiver's observations of the cluster. Neither an idle period nor a change of users produces a watch event.
+
+An *observation* is the cluster's revision and state of authentication at one time. *Pulses* and *heartbeats* are the
+files by which the active archiver shows its standbys that it runs; see catalog/segment_store.py.
+"""
 
 from __future__ import annotations
 
@@ -171,12 +175,14 @@ class Heartbeats:
         self._target_allows_deletes = True
         self._previous_observation: Observation | None = None
         self._written: list[Observation] = []
+        """The observations with the present users that were stored and not deleted, oldest first."""
 
     def poll(self, now_s: float, observation: Observation | None, stored_revision: int, *, has_leases: bool) -> None:
         """Store the archiver's latest observation and send a heartbeat, each if due. Raises Problem, ReplacedError."""
         previous, self._previous_observation = self._previous_observation, observation
         is_due = now_s >= self._due_s
         if observation is not None and observation not in self._written:
+            # Each observation has a new time, so an unchanged one means that the cluster has stopped responding.
             has_lost_cluster = observation == previous
             is_idle = previous is not None and previous.revision == observation.revision
             # A target that refuses deletes would collect these records.

@@ -3,6 +3,9 @@
 NAME.new      queued             the only copy of these changes outside the cluster
 NAME.0, .1    stored, unmerged   compressed but not encrypted, so that merging needs no secret key
 seen-, late-  queued             an observation; it is stored before any segment that is queued after it
+
+Consecutive stored segments of one *level* form a *run*, which is merged into one segment of the next level; see
+merging.py. A file's numeric suffix is its level. A *record* is an observation (`seen-`) or a delay (`late-`).
 """
 
 from __future__ import annotations
@@ -241,6 +244,7 @@ class Outbox:
     def _put(self, segment: Segment, packed: bytes) -> bool:
         """Store a compressed segment, encrypted for the current recipients. Returns whether there are any."""
         packer = self._options.packer()
+        # The first step is the compression, which the local file already has.
         self._store.put(segment, Packer(packer.steps[1:], packer.recipients).pack(packed))
         return AGE in packer.steps
 
@@ -264,7 +268,10 @@ class Outbox:
     # ---- merging
 
     def _add_stored(self, segment: Segment, level: int, suffix: str) -> None:
-        """Keep the local copy of a stored segment for merging, and merge if its run is complete."""
+        """Keep the local copy of a stored segment for merging, and merge if its run is complete.
+
+        `suffix` is the one that the local file has now.
+        """
         run = self._merging.add(segment, level)
         if segment in run or self._merging.needs(segment):
             os.rename(self._path(segment, suffix), self._path(segment, f".{level}"))

@@ -68,6 +68,7 @@ def backup_cause(
     manifest = next(backup.manifest for backup in stored.backups if backup.name == chain.base.name)
     if keys is not None and keys != frozenset(manifest.recipients):
         return BackupCause.KEY
+    # The users have changed since the backup, or the latest period of users has no backup of its own.
     if auth is not None and not (_has_users(chain.base.auth, auth) and users_periods(stored)[-1].bases):
         return BackupCause.USERS
     every_ms = int(every_s * 1000)
@@ -84,6 +85,7 @@ def _is_newest_backup_damaged(stored: StoredTimeline) -> bool:
 
 
 def _has_users(saved: AuthState | None, current: AuthState) -> bool:
+    """Whether a backup with the state `saved` has the cluster's present users and authentication switch."""
     return saved is not None and saved.matches(current) and bool(saved.is_enabled) == current.is_enabled
 
 
@@ -124,6 +126,7 @@ class Scheduler:
         self._is_stopped = False
         self._is_delete_refused = False
         self._intact_backups: set[str] = set()
+        """The backups from before the retention window that need not be read again before segments expire."""
         self._next_backup_s = 0.0
         self._retry_s = self._timings.backup_retry_s
         self._wake = threading.Event()
@@ -143,6 +146,7 @@ class Scheduler:
         self._wake.set()
 
     def set_auth(self, auth: AuthState) -> None:
+        """Report the cluster's state of authentication. Enabling or disabling it lifts the pause between backups."""
         previous, self._auth = self._auth, auth
         if previous is not None and previous.is_enabled != auth.is_enabled:
             self._next_backup_s = 0.0
@@ -177,6 +181,7 @@ class Scheduler:
                 return
 
     def _check_or_replace_timeline(self) -> float:
+        """Run `_check`, or take a backup if the timeline is lost. Returns the time until the next check."""
         try:
             return self._check()
         except _TimelineLostError:
@@ -208,6 +213,7 @@ class Scheduler:
     def _check(self) -> float:
         """Do what is due. Returns the time until the next check."""
         try:
+            # The generation is the target's record of the current policy, including its encryption keys.
             generation = self._options.check_policy()
         except PolicyOutdated:
             return self._timings.backup_check_s  # The archiver is about to stand by.
@@ -302,6 +308,7 @@ class Scheduler:
         return 0
 
     def _verify_chain(self, stored: StoredTimeline) -> None:
+        """Check that the segments reproduce the newest backup, if that is still needed, and report the result."""
         newest = next(backup for backup in stored.backups if backup.is_usable)
         if self._actions.verify_chain is None or not needs_verification(stored, newest):
             return

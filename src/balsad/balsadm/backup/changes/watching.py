@@ -93,6 +93,7 @@ class Watcher:
         is_new: bool,
     ) -> None:
         self.lag = LagTracker(anchor_ms)
+        """The lag for the archiver's status. The builder has its own tracker, for the times of changes."""
         self.observer = Observer(hooks.now_ms, self._record, options.member_http, options.timings.request_s)
         self._is_observing = False
         self._stream: RpcStream | None = None
@@ -122,7 +123,10 @@ class Watcher:
         """An error that no new stream can fix, such as a full local disk."""
 
     async def run(self) -> Break | None:
-        """Returns None when it is stopped. Raises Problem, RequestError, OSError."""
+        """Watch one member after another. Returns the break that ends the timeline, or None when it is stopped.
+
+        Raises Problem, RequestError, OSError.
+        """
         while not self._hooks.should_stop():
             try:
                 if timeline_break := await self._watch_one_member():
@@ -258,6 +262,7 @@ class Watcher:
                 os.unlink(path)
 
     async def _add_snapshot(self, member: Client, path: str) -> Break | None:
+        """Compare a downloaded snapshot with the anchor, and queue its later changes. Returns a break, or None."""
         anchor, builder = self._anchor, self._builder
         with open_view(path) as view:
             compacted = compacted_revision(view)
@@ -297,7 +302,10 @@ class Watcher:
         stream.cancel()
 
     async def _store_segment(self, member: Client) -> None:
-        """A segment carries the TTLs of its new leases, so that a restore to any of its revisions has them."""
+        """Update the observation and the leases, then end the current segment and queue it.
+
+        A segment carries the TTLs of its new leases, so that a restore to any of its revisions has them.
+        """
         if self._builder.size:
             previous = self.observer.last
             await self._observe(member)  # The target must show a change of users before the writes that follow it.
@@ -353,6 +361,7 @@ class Watcher:
             raise StreamEndedError
 
     async def _observe(self, member: Client) -> None:
+        """Read the cluster's revision and users. Several tasks call this, and it lets one run at a time."""
         while self._is_observing:
             await sleep(self._loop, _POLL_S)
         self._is_observing = True
@@ -367,13 +376,17 @@ class Watcher:
         await self.lister.poll(member, self._builder.next_revision - 1, self._is_same_history)
 
     async def _read_index(self, member: Client) -> None:
+        """Update the highest Raft index that was seen, which the next anchor records."""
         with suppress(RequestError):
             status = await member.maintenance.status(timeout=self._timings.request_s)
             if self._is_same_history():
                 self._index = max(self._index, status.raftIndex)
 
     def _is_same_history(self) -> bool:
-        """Requests reconnect by themselves, so only a watch that is still open shows that no restore came between."""
+        """Whether a response that has just arrived is from the history that is being watched.
+
+        Requests reconnect by themselves, so only a watch that is still open shows that no restore came between.
+        """
         return self._stream is None or not self._stream.has_ended
 
     def _record(self, observation: Observation) -> None:

@@ -29,6 +29,8 @@ def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory
     connection = settings.session.connection
     cluster = ClusterIdentity(connection.name, settings.session.recorded_id, addresses_of(connection.endpoints))
     clusters = catalog.clusters()
+    # `in_use` has the names in the cluster file. `is_settled` means that the cluster need not be asked for its ID,
+    # which would be needed to find backups under a former name, or to choose among several clusters.
     if cluster.name:
         in_use = set(settings.session.cluster_file.clusters)
         is_settled = bool(cluster.cluster_id) or all(stored.names & in_use for stored in catalog.timelines)
@@ -57,7 +59,7 @@ def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterI
 
 
 def load_history(settings: BackupSettings, archive: Archive) -> ClusterHistory:
-    """Raises Problem."""
+    """Read a target's catalog, and return the timelines of the selected cluster. Raises Problem."""
     return select_history(settings, load_catalog(archive))
 
 
@@ -176,6 +178,7 @@ def _read_target(settings: BackupSettings, archive: Archive, name: str) -> Targe
 
 
 def _queued_for(target: TargetHistory) -> dict[Item, Path]:
+    """Return the files in this machine's outboxes that wait for a target, by the name that they would have there."""
     try:
         directory = changes_directory(target.settings, target.archive)
     except NoStateDir:

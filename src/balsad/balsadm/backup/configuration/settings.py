@@ -103,6 +103,7 @@ class BackupSettings:
 
     @property
     def is_copy(self) -> bool:
+        """Whether these settings select the policy's second target."""
         return "target" in self.overrides and is_same_target(self.overrides["target"], self.copy_url)
 
     @property
@@ -129,6 +130,7 @@ class BackupSettings:
         return replace(self, overrides={**self.overrides, "target": self.text("target")}) if self.copy_url else self
 
     def each_target(self) -> list[BackupSettings]:
+        """Return these settings, followed by those of the second target if the command covers it."""
         return [self, *filter(None, [self.for_copy()])]
 
     @property
@@ -137,6 +139,7 @@ class BackupSettings:
         return str(self.overrides.get("timeline", ""))
 
     def text(self, name: str) -> str:
+        """Return a setting from the flags, or else from the policy; empty if neither has it."""
         return str(self.overrides.get(name) or self.table.get(name, ""))
 
     def recipients(self) -> list[str]:
@@ -168,7 +171,10 @@ class BackupSettings:
         return frozenset(self.named_recipients())
 
     def target(self, *, patient: bool = True) -> Target:
-        """The configured target, or a directory of this machine."""
+        """The configured target, or a directory of this machine.
+
+        Without `patient`, a target that does not respond fails quickly.
+        """
         url = self.text("target") or state_dir(os.environ, "backups", self.session.connection.name or "default")
         return self.with_mount_check(open_target(url, self.access_to(url, self.table), os.environ, patient=patient))
 

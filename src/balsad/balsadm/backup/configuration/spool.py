@@ -119,7 +119,7 @@ class Spool:
             return None
 
     def begin(self, facts: dict[str, Any]) -> None:
-        """Record that the snapshot is complete. Raises Problem."""
+        """Record that the snapshot is complete, by storing `facts`, the draft of the manifest. Raises Problem."""
         with os_errors_as("spool", path=self.directory):
             replace_file(self._run, json.dumps(facts).encode())
 

@@ -84,8 +84,11 @@ def claim(
     `once_per_s`: yield to an existing backup of the same interval; 0: always take another.
     `cluster`: distinguishes clusters with the same ID, which share their claims until one of them has a backup.
     `abandoned`: a backup whose claim does not count, because its runner has died or it is not usable.
+
+    Returns this runner's claim, or the other runner that is taking the backup or has taken it.
     """
     prefix = f"{CLAIMS}{cluster_id}/"
+    # It repeats if another runner writes a claim first. `slot` is the name of the interval's first claim.
     while True:
         now = clock()
         slot = prefix + _slot_name(now, once_per_s or HOUR_S)
@@ -160,7 +163,11 @@ def _is_due_again(since: timedelta, interval_s: int) -> bool:
 
 
 def _is_overtaken(target: Target, holder: OtherRunner, before: list[str], now: datetime) -> bool:
-    """Whether the previous interval has a newer backup: then this one was made in advance, by a clock that is ahead."""
+    """Whether the previous interval has a newer backup than `holder`.
+
+    The holder's backup was then made in advance, by a clock that is ahead. `before` are the claims of earlier
+    intervals.
+    """
     earlier = _holder(target, before[-1], now) if before else None
     return earlier is not None and earlier.is_done and earlier.revision > holder.revision
 

@@ -50,6 +50,7 @@ class Anchor:
         return make_anchor(self.revision - 1, self.by_revision, self.term, self.index)
 
     def for_target(self, *, is_encrypted: bool) -> Anchor:
+        """Return the anchor as it may be stored: with encryption, it lacks the digests of single revisions."""
         return replace(self, digests=()) if is_encrypted else self
 
 
@@ -129,6 +130,7 @@ def check_events(anchor: Anchor, found: Mapping[int, str], compacted: int) -> Br
     stored = anchor.by_revision
     if not stored:  # An encrypted target has only the combined digest, so the revisions cannot be compared singly.
         return Break(Reason.COMPACTED if compacted >= anchor.first else Reason.EVENTS)
+    # The combined digests differ. That may be due to compaction, so the remaining revisions are compared singly.
     comparable = [number for number in stored if number > compacted]
     if not comparable:
         # At the compaction revision, equal events prove continuity; a difference may be a delete that etcd dropped.

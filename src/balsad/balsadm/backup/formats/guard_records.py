@@ -60,13 +60,17 @@ class GuardRecord:
     """How often another guard took over from it in the last hour, although it was running."""
 
     def is_lost(self, now: float) -> bool:
+        """Whether it has missed several records in a row."""
         return now - self.time > _MISSED_RECORDS * self.interval_s
 
     def is_running(self, now: float) -> bool:
         return self.role != Role.STOPPED and not self.is_lost(now)
 
     def is_partner(self, now: float, active_host: str) -> bool:
-        """Whether it has just reported that it works. One that claims to be active beside that host has died."""
+        """Whether it has just reported the role that it should have while `active_host` is the active guard's host.
+
+        A guard on another host that still claims to be active has died.
+        """
         is_recent = now - self.time < 1.5 * self.interval_s
         return is_recent and self.role == (Role.ACTIVE if self.host == active_host else Role.STANDBY)
 
@@ -103,6 +107,7 @@ def read_guards(target: Target, cluster: str, items: Iterable[Item]) -> list[Gua
 
 
 def _read(target: Target, items: Iterable[Item]) -> GuardRecord | None:
+    """Return the first of these records that can be read; None if none can."""
     for item in items:
         with suppress(ValueError):  # It was replaced meanwhile, or is damaged.
             return of_plain(GuardRecord, decode_checksummed(read_record(target, item.name) or b"", _FORMAT))
@@ -112,6 +117,7 @@ def _read(target: Target, items: Iterable[Item]) -> GuardRecord | None:
 def without_succeeded(guards: Sequence[GuardRecord], now: float) -> list[GuardRecord]:
     """Leave out those in whose place a new guard has appeared: on a reinstalled host, or as a pod with another name."""
     guards = [old for old in guards if not any(_is_renamed(old, new) for new in guards)]
+    # `gone` begins with the guards of reinstalled hosts: a new guard was installed there after their last record.
     gone = [old for old in guards if any(new.host == old.host and new.installed > old.time for new in guards)]
     # Each running guard takes the place of at most one that stopped reporting before it was installed.
     # Those on reinstalled hosts are matched first, and then the most recently seen.
@@ -136,8 +142,10 @@ class RecordWriter:
     def __init__(self, cluster: str, guard: str) -> None:
         self._prefix = _prefix(cluster, guard)
         self._names: list[str] | None = None
+        """The records that the next write replaces; None until they have been listed."""
 
     def write(self, target: Target, record: GuardRecord) -> None:
+        """Store a record, and delete this guard's earlier ones."""
         if self._names is None:
             self._names = [item.name for item in first_page(target, self._prefix)]
         name = f"{self._prefix}{descending(int(record.time * 1000))}.json"

@@ -33,6 +33,7 @@ NAME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
 _OWN_HASH: Final = "manifest_sha256"
 _TIME_FORMAT: Final = "%Y-%m-%dT%H:%M:%SZ"
 _WRITTEN_OTHERWISE: Final = ("name", "taken", "cluster_name", "cluster_id")
+"""The attributes that the JSON object has in another format, or (`name`) as its directory."""
 
 
 class ForeignManifestError(Exception):
@@ -75,6 +76,7 @@ class Manifest:
     member: SavedMember = SavedMember()
     revision: int
     compacted: int = 0
+    """The revision at which the snapshot was last compacted."""
     auth_revision: int | None = None
     """The revision of users and roles, which can change while the keys' revision stays; None if not recorded."""
     auth_enabled: bool | None = None
@@ -88,6 +90,7 @@ class Manifest:
     piece: int
     """Bytes of the file in each part; the last one may have fewer."""
     packed: tuple[str, ...]
+    """The steps of compression and encryption that were applied to each part, in order."""
     recipients: tuple[str, ...] = ()
     parts: tuple[FileFacts, ...] = ()
     hash: int | None = None
@@ -146,7 +149,7 @@ class Manifest:
 
 
 def parse(name: str, data: bytes) -> Manifest:
-    """Raises ForeignManifestError, AlteredManifestError."""
+    """Parse and check the manifest of the backup `name`. Raises ForeignManifestError, AlteredManifestError."""
     try:
         facts = parse_json(data)
     except ValueError as error:

@@ -1,6 +1,8 @@
 """The encoding of parts and segments: one zstd frame (or gzip member) inside one age file.
 
 A backup can therefore be read without balsad: `for p in part-*; do age -d -i KEY "$p"; done | zstd -d > snapshot.db`.
+
+In age's terms, a *recipient* is a public key, and an *identity* is a secret key.
 """
 
 from __future__ import annotations

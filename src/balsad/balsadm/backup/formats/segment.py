@@ -187,6 +187,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int, int]]:
     try:
         while at < end:
             tag, at = read_uvarint(data, at)
+            # The low three bits are protobuf's wire type: 2 has a length and bytes, and 0 is a varint.
             if tag & 7 == 2:
                 size, at = read_uvarint(data, at)
                 if at + size > end:
@@ -247,7 +248,7 @@ def lease_ttls(data: bytes) -> dict[int, int]:
 
 
 def lease_lists(data: bytes) -> Iterator[LeaseList]:
-    """Raises SegmentError."""
+    """Yield the lease lists of a segment, in order. Raises SegmentError."""
     for tag, start, end in fields(data):
         if tag == _LEASE_LIST:
             body = data[start:end]
@@ -256,6 +257,7 @@ def lease_lists(data: bytes) -> Iterator[LeaseList]:
 
 
 def _listed_ttls(body: bytes) -> dict[int, int]:
+    """Decode the TTLs by lease ID from a lease list. Each ID is stored as its difference from the previous one."""
     pairs = b"".join(body[start:end] for tag, start, end in fields(body) if tag == _LISTED_LEASES)
     ttls, at, unsigned = {}, 0, 0
     try:

@@ -111,6 +111,7 @@ class Placement:
         return _compare_events(self.anchor, draft, snapshot)
 
     def _continuing(self, current: StoredTimeline, draft: Manifest, *, is_continuous: bool) -> Manifest:
+        """Put a draft on the current timeline, and record how far its member is behind the stored revisions."""
         revisions_behind = max(draft.member.behind, self.anchor.revision - draft.revision)
         return replace(
             draft,
@@ -134,6 +135,7 @@ class Placement:
             if (current := latest.history.current) is not None:
                 if is_member_faulty and _differs_only_in_events(proposed, current):
                     return _assigned(draft, current, is_continuous=False)
+                # Another process has started a timeline since this one was planned.
                 if current.timeline.id != proposed.parent:
                     return _assign_to_concurrent(draft, snapshot, current, current.start_anchor or latest.anchor)
             if created := timelines.create_timeline(self.archive.target, latest.catalog, proposed, draft.anchor):

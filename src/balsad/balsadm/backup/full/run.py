@@ -91,6 +91,7 @@ class Options:
     read_all: bool = False
     """Whether the restore test checks every page of the database."""
     expect: Mapping[str, int] = field(default_factory=dict)
+    """By key prefix: the least number of keys that the restore test must find."""
     keep: Keep = field(default_factory=Keep)
     piece_bytes: int = 0
     """The bytes of the snapshot in each part; 0: by the snapshot's size."""
@@ -112,6 +113,7 @@ class BackupOutcome:
     failures: Failures = field(default_factory=list)
     """Why it failed verification."""
     seconds: dict[str, float] = field(default_factory=dict)
+    """The durations of the phases "snapshot" and "saved" (the upload), and "all" for everything after the snapshot."""
     kept: int = 0
     removed: list[str] = field(default_factory=list)
     not_removed: Problem | None = None
@@ -125,6 +127,7 @@ class BackupOutcome:
 
     @property
     def is_proven(self) -> bool:
+        """Whether the restore test ran, and no check failed."""
         return self.verdict is not None and not self.failures
 
 
@@ -151,7 +154,10 @@ class Progress:
 def ensure_backup(
     attempt: Callable[[Options], BackupOutcome], archive: Archive, spool: Spool, options: Options, progress: Progress
 ) -> BackupOutcome:
-    """Repeat a `BackupRun` until it takes the backup, or another runner is seen to complete a usable one."""
+    """Repeat a `BackupRun` until it takes the backup, or another runner is seen to complete a usable one.
+
+    `attempt` makes one run. A backup that will not do is named as `abandoned`, so that the next run ignores its claim.
+    """
     while True:
         try:
             outcome = attempt(options)
@@ -351,6 +357,7 @@ class BackupRun:
             self._consult_majority(manifest, outcome.verdict)
             contents = self._put_contents(manifest.name, outcome.verdict.contents)
             manifest = replace(manifest, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
+        # Without the secret key, the restore test proves only the snapshot as it was before encryption.
         verified_how = "read back" if self._can_unpack_parts else "before packing"
         if options.prove and not self._can_unpack_parts:
             manifest = replace(manifest, proof=verified_how)
@@ -489,6 +496,7 @@ class BackupRun:
                 v2_parts = [manifests.v2_part_name(manifest.name)] if manifest.v2 else []
                 self._archive.target.delete([*parts, *v2_parts])
             raise _OutvotedError(manifest.name)
+        # Compare the snapshot with another member of the majority, in case the first one asked was the corrupt one.
         comparable = (other for other in majority if other.member != member and other.compacted == live.compacted)
         self._outcome.live = next(comparable, live)
 

@@ -1,4 +1,8 @@
-"""The archiver's connection to one voting member: its position, and watch streams that overlap stored revisions."""
+"""The archiver's connection to one voting member: its position, and watch streams that overlap stored revisions.
+
+The *overlap* is the last stored revisions. A new watch delivers them again, and their digests are compared with the
+stored ones (the *anchor*) to prove that the cluster has the same history. A `Break` says why that failed.
+"""
 
 from __future__ import annotations
 
@@ -128,6 +132,7 @@ async def open_overlap(member: Client, first: int, last: int, deadline: float | 
     """
     # Before 3.5.16, a watch that starts at the compaction revision omits its deletes. Start one earlier to find out.
     start, compacted = max(1, min(first - 1, last)), 0
+    # If the start was compacted, watch again from the compaction revision, unless that is beyond `last`.
     while compacted <= last:
         stream = await member.channel.stream(WATCH, deadline=deadline, require_leader=True)
         overlap = Overlap(stream, compacted=compacted)
@@ -176,6 +181,7 @@ async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int
             overlap.digests |= digest_revisions([overlap.rest], first, last)
             reached = max((change.revision for change in changes(overlap.rest)), default=reached)
     except (RequestError, StreamEndedError):
+        # If the watch was created and the timer ended it, the last revision was compacted without leaving an event.
         if not (may_be_empty and overlap.cluster_id):
             raise
         stream.cancel()
@@ -185,4 +191,5 @@ async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int
 
 
 def status_code(error: RequestError) -> object:
+    """Return the gRPC status code of an error."""
     return getattr(error, "status", error.code)

@@ -77,6 +77,7 @@ class SourceMember:
         self._tls = tls
         self._login = login
         self._seen: list[MemberStatus] = []
+        """The members as they were last probed."""
         self._alarms: dict[int, str] = {}
         self.newest = 0
         """The highest revision that any member had when one was chosen."""
@@ -114,7 +115,7 @@ class SourceMember:
 
     @property
     def _voters(self) -> list[MemberStatus]:
-        """Those that respond, and have not been outvoted."""
+        """The voting members that respond, and have not been outvoted."""
         return [
             member
             for member in self._seen
@@ -123,10 +124,14 @@ class SourceMember:
 
     @property
     def _voter_count(self) -> int:
+        """The number of all voting members, including those that are down."""
         return sum(not member.member.isLearner for member in self._seen)
 
     def _outvote_by_revision(self) -> None:
-        """A member is corrupt if it had a revision that the majority lacks even after a later linearizable read."""
+        """Add to `outvoted` the members whose revision is ahead of the cluster's.
+
+        A member is corrupt if it had a revision that the majority lacks even after a later linearizable read.
+        """
         voters = self._voters
         if len(voters) < _VOTERS_MIN or len({voter.revision for voter in voters}) == 1:
             return
@@ -194,7 +199,7 @@ class SourceMember:
         return read_v2_listing([status.endpoint for status in running], self._tls, self._login)
 
     def is_v2_behind(self, index: int) -> bool:
-        """Compare the members that `choose` has seen with a stored index of the v2 API."""
+        """Whether the members that `choose` has seen are behind a stored index of the v2 API."""
         return is_v2_behind([member.endpoint for member in self._seen if member.is_alive], self._tls, index)
 
     def save(self, chosen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> str:
@@ -226,6 +231,7 @@ class SourceMember:
         return digest.hexdigest()
 
     async def _download(self, chosen: MemberStatus, take: Callable[[bytes], None]) -> None:
+        """Stream the member's snapshot, and pass it to `take` in blocks of about _BLOCK_BYTES."""
         pieces: list[bytes] = []
         size = 0
         async with single_endpoint(self._client, chosen.endpoint) as client:

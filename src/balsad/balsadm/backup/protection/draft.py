@@ -79,11 +79,13 @@ class Draft:
     former: StoredState | None = None
     """Of the first target that this policy leaves, if that can still be read."""
     secrets: list[FileChange] = field(default_factory=list)
+    """The files with the targets' credentials that must be written."""
     key: FileChange | None = None
     """A file with a new encryption key. It is never removed again, because a backup may already need it."""
 
     @property
     def stores(self) -> list[Table]:
+        """The table of each target itself, which can be edited. The second lacks the settings that it shares."""
         return [self.policy, self.policy["copy"]] if "copy" in self.policy else [self.policy]
 
     @property
@@ -104,6 +106,7 @@ def read_catalog(store: Mapping[str, Any]) -> Catalog:
 
 
 def _read_state(store: Mapping[str, Any], cluster: ClusterIdentity, *, patient: bool = True) -> StoredState:
+    """Read what one target has of the cluster. Without `patient`, a target that does not respond fails quickly."""
     state = StoredState(archive := open_store(store, patient=patient))
     with suppress(DirectoryMissing):
         state.catalog = load_catalog(archive)
@@ -148,6 +151,7 @@ def _adopt_from_targets(draft: Draft, cluster: ClusterIdentity, *, has_guard: bo
         with suppress(Problem):  # Its loss may be the reason for the change.
             draft.former = _read_state(draft.earlier, cluster, patient=False)
     _adopt_generation(draft, first, policy, is_newcomer=is_new_target or not has_guard)
+    # Other guards already work in the new target, so their settings override all of this host's.
     if is_new_target and any(guard.is_running(time.time()) for guard in first.guards):
         _adopt(draft, {name: value for name, value in first.generation.settings.items() if value})
     _choose_copy(draft)
@@ -187,6 +191,7 @@ def _adopt_stored_policy(draft: Draft, state: StoredState) -> None:
     """Take the settings that the cluster file lacks from the policy that is stored in the first target."""
     policy, stored = draft.policy, state.copy or {}
     second, adopted = stored.get("copy", {}), without_store(stored)
+    # The stored policy names another first target. If this one was its second, it keeps that target's retention.
     if not is_same_target(policy["target"], stored.get("target", "")):
         adopted.pop("copy", None)
         if is_same_target(policy["target"], second.get("target", "")) and "keep" in second:
@@ -205,6 +210,7 @@ def _adopt_generation(draft: Draft, state: StoredState, policy: Table, *, is_new
 
 
 def _adopt(draft: Draft, updates: Mapping[str, Any]) -> None:
+    """Put a target's settings into the policy, and record that they were adopted. A value of None removes one."""
     policy = draft.policy
     for name, value in updates.items():
         draft.continues = policy["target"]
@@ -230,6 +236,7 @@ def _key_without_generation(draft: Draft) -> dict[str, Any]:
 
 
 def _adopt_copy_retention(draft: Draft, keep: Mapping[str, Any] | None) -> None:
+    """Take over the retention that the second target has stored. It is left out if it equals the first target's."""
     second = draft.policy["copy"]
     draft.continues = second["target"]
     if keep is None or keep == draft.policy.get("keep"):

@@ -1,4 +1,7 @@
-"""Backup health as plain values, for `status`, `doctor`, `backup list`, the guard and the web UI."""
+"""Backup health as plain values, for `status`, `doctor`, `backup list`, the guard and the web UI.
+
+`assess` judges a catalog without I/O. `backup_health` reads the target, calls it, and adds what needs further requests.
+"""
 
 from __future__ import annotations
 
@@ -225,6 +228,7 @@ def _overtaken_timeline(
     current = history.current
     if current is None or not health.revision or health.is_cluster_behind:
         return None
+    # The cluster has recently started from nothing, so it lacks whatever the previous timeline has stored.
     if current.timeline.is_emptied and time.time() - current.timeline.started_ms / 1000 < NEW_TIMELINE_S:
         for previous in history.timelines[-2:-1]:
             if previous.has_writes and furthest(previous) is not None:
@@ -379,6 +383,7 @@ def assess(
     if current is None:
         return replace(health, findings=tuple(_findings(history, health, now)))
     unreadable = {backup.name for backup in history.backups if _is_for_other_key(backup, keys)}
+    # In `readable`, the backups for other keys count as damaged, so that no range relies on them.
     readable = replace(history, timelines=tuple(stored.without(unreadable, ()) for stored in history.timelines))
     other_key = ""
     try:
@@ -484,6 +489,7 @@ def _settled_revision(stored: StoredTimeline, now: float) -> int:
 
 
 def _failed_verifications(stored: StoredTimeline) -> Iterator[str]:
+    """Yield the names of a timeline's backups that failed a check since the last one that passed, newest first."""
     for backup in stored.backups:
         if backup.state == "failed" or not backup.is_complete or backup.name in stored.distrusted:
             yield backup.name

@@ -58,7 +58,10 @@ def refresh_sheet(session: ClusterSession) -> str:
 
 
 def recovery_sheet(text: Texts, cluster: KnownCluster, memberships: Sequence[Membership]) -> FileChange:
-    """The last of `memberships` is the current one. The same settings give the same text."""
+    """Return the sheet as a file to write. The same settings give the same text.
+
+    The last of `memberships` is the current one.
+    """
     policy, endpoints = cluster.backup, _endpoints(cluster, memberships)
     stores = [policy, *([policy["copy"]] if "copy" in policy else [])]
     lines = [text("sheet.title", name=cluster.name), "", text("sheet.members"), *_indented(_members(memberships[-1]))]
@@ -77,7 +80,7 @@ def _members(membership: Membership) -> list[str]:
 
 
 def _endpoints(cluster: KnownCluster, memberships: Sequence[Membership]) -> list[str]:
-    """The configured ones, unless some were those of members that have left."""
+    """Return the configured endpoints, or the present members' client URLs if one was that of a former member."""
     current = [url for member in memberships[-1].members for url in member.client_urls]
     former = {url for old in memberships for member in old.members for url in member.client_urls} - set(current)
     addresses = {address_of(url) for url in former}
@@ -90,6 +93,7 @@ def _indented(lines: Iterator[str] | list[str]) -> list[str]:
 
 
 def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the lines that say what a restore needs besides the backups: keys, credentials and configuration."""
     policy = cluster.backup
     if recipients := policy.get("recipients"):
         yield text("sheet.keep-key", path=policy.get("identity") or "-", recipients=", ".join(recipients))
@@ -164,6 +168,7 @@ def second_guard_command(cluster: KnownCluster, location: str, user: str = "") -
 
 
 def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:
+    """Return the flags with which a command opens a target and decrypts its backups."""
     flags = _target_flags(store)
     if cluster.backup.get("recipients"):
         flags += ["--identity", cluster.backup.get("identity") or "KEY-FILE"]
@@ -171,6 +176,7 @@ def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:
 
 
 def _listings(stores: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the commands that list each target's backups, so that the operator can find the newer one."""
     for store in stores:
         yield from _exports(store)
         yield command_line("balsadm", "backup", "list", *_target_flags(store))
@@ -186,6 +192,7 @@ def _rehearsal(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Seque
 
 
 def _restore_commands(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
+    """Yield the commands that restore the cluster from one target, and then protect it again."""
     yield from _exports(store)
     flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
     for name in ("cacert", "cert", "key", "user"):

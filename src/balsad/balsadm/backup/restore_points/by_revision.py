@@ -45,6 +45,8 @@ def last_stored(timelines: Sequence[StoredTimeline]) -> RestorePoint | None:
 
 def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeline:
     """The current timeline, or an earlier one as long as the revision number is unambiguous."""
+    # The search goes back from the newest timeline. Once it has passed a break after which this revision number may
+    # have been reused, a match is only offered as the alternative of a refusal.
     is_unambiguous = True
     for stored in reversed(history.timelines):
         timeline = stored.timeline
@@ -94,6 +96,7 @@ def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
         # Between two full backups, revisions that no archiver stored are not a loss.
         was_stored = stored.listed_segments and stored.listed_segments[0].first <= revision <= stored.segments_end
         is_newer = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
+        # `is_newer`: the timeline reached the revision after its last usable backup. In both cases, data was lost.
         if nearest is not None and (was_stored or is_newer):
             raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error
         if not stored.bases or not stored.timeline.start_revision <= revision <= stored.reached:

@@ -88,11 +88,15 @@ def at_time(
 
 
 def _point_of(history: ClusterHistory, stored: StoredTimeline, reached: Reached, time_ms: int) -> RestorePoint:
-    """The files of a revision. A backup from before the time is preferred: a later one may follow a restore."""
+    """Return the files that restore the reached revision. Raises Refusal with an alternative if there are none.
+
+    A backup from before the time is preferred: a later one may follow a restore.
+    """
     before = [base for base in stored.bases if base.time_ms <= time_ms]
     for bases in (before, stored.bases):
         with suppress(NoChainError):
             return RestorePoint(stored, chain_to(bases, stored.usable_segments, reached.revision), reached.time_ms)
+    # Nothing was written since balsadm's restore, so the point that it restored from, in another timeline, serves.
     if reached.revision == stored.timeline.start_revision and (source := restored_point(history, stored)):
         return source
     if nearest := reach(before, stored.usable_segments, reached.revision):
@@ -144,6 +148,7 @@ def _unproved_backups_ms(stored: StoredTimeline, reached: Reached) -> list[int]:
     if _has_next_revision(stored, revision - 1) and _has_next_revision(stored, revision):
         return []  # An archiver has proved continuity.
     same = [backup.manifest for backup in reversed(stored.backups) if backup.manifest.revision == revision]
+    # Oldest first, each backup that is known to be of this history supplies the hash that later ones must have.
     times, known_hash = [], None
     for manifest in same:
         if manifest.time_ms <= reached.time_ms or manifest.is_continuous:
@@ -159,6 +164,7 @@ def _unconfirmed(history: ClusterHistory, stored: StoredTimeline, reached: Reach
     time = format_local_time(max(reached.time_ms, last_seen_ms(history, stored, reached)) / 1000)
     later = [seen.revision for seen in stored.all_observations if seen.revision > revision]
     later += [segment.first - 1 for segment in stored.segments if segment.first - 1 > revision]
+    # The cluster is known to have reached the later revision `unsure`, but not when.
     if unsure := reached.unsure or min(later, default=0):
         kind = UnconfirmedTimeError if stored is history.current and revision >= stored.segments_end else Refusal
         return kind("time-not-recorded", point, revision=revision, unsure=unsure)

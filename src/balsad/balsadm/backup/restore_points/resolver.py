@@ -65,7 +65,10 @@ def _no_moments(_stored: StoredTimeline, _segment: Segment) -> Sequence[Moment]:
 
 
 def resolve(history: ClusterHistory, request: Request, read_moments: ReadMoments = _no_moments) -> ExactPoint:
-    """Raises Refusal, or another Problem if the request names something that was never stored."""
+    """Return the exact point that a request selects.
+
+    Raises Refusal, or another Problem if the request names something that was never stored.
+    """
     selected = _selected_timeline(history, request)
     if request.time_ms is not None:
         return at_time(history, selected, request, read_moments)
@@ -76,6 +79,7 @@ def resolve(history: ClusterHistory, request: Request, read_moments: ReadMoments
 
 
 def _selected_timeline(history: ClusterHistory, request: Request) -> StoredTimeline | None:
+    """Return the timeline that a request names, directly or by a backup; None if it names none. Raises Problem."""
     if not history.timelines:
         if history.unassigned_manifests:
             raise Problem("manifest-altered", name=history.unassigned_manifests[-1], url=history.url)
@@ -92,6 +96,7 @@ def _selected_timeline(history: ClusterHistory, request: Request) -> StoredTimel
 
 
 def _named(stored: StoredTimeline, request: Request) -> RestorePoint:
+    """Return the point of a named backup or revision within a timeline, with the users that belong to it."""
     if not request.backup:
         point = at_revision(stored, request.revision)
         return with_users_of_revision(point) if request.needs_users else point
@@ -111,6 +116,10 @@ def latest_timeline(history: ClusterHistory) -> StoredTimeline:
 
 
 def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
+    """Return the end of the latest timeline. Raises Refusal if that may not be the data that the user wants.
+
+    That is so if a newer timeline's record is damaged, or if the cluster was emptied and had more data before.
+    """
     selected = latest_timeline(history)
     point = _end(history, selected, request)
     if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
@@ -154,7 +163,10 @@ def _has_few_keys(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
 
 
 def _may_lack_v2(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
-    """The catalog cannot compare v2 keys, so only time shows that the new history is the intended one."""
+    """Whether a timeline is too young to be trusted to replace an earlier one that had v2 keys.
+
+    The catalog cannot compare v2 keys, so only time shows that the new history is the intended one.
+    """
     return earlier.v2_backup is not None and stored.last_time_ms - stored.timeline.started_ms < _V2_DOUBT_MS
 
 
@@ -176,6 +188,10 @@ def _end(history: ClusterHistory, stored: StoredTimeline, request: Request) -> R
 
 
 def _end_without_backup(history: ClusterHistory, stored: StoredTimeline, request: Request) -> RestorePoint:
+    """Return the end of a timeline that has no usable backup, or raise Refusal with the nearest point.
+
+    It has an end only if balsadm's restore started it and nothing was written since: the source of that restore.
+    """
     source = restored_point(history, stored)
     if source is not None and stored.reached == stored.timeline.start_revision:
         if request.needs_users:

@@ -68,11 +68,13 @@ def kept(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
 
 
 def _repaired(stored: StoredTimeline) -> StoredTimeline:
+    """Return a timeline as it would be if all its damaged and missing parts and segments were put back."""
     backups = tuple(replace(backup, is_complete=True, damaged_files=()) for backup in stored.backups)
     return replace(stored, backups=backups, segments=tuple(stored.listed_segments), damaged_segments=())
 
 
 def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
+    """Return the names of the backups that the rules in the module's docstring keep in this history."""
     history = _without_expired_branches(history, keep, now)
     if not keep.is_set:
         return {backup.name for backup in history.backups}
@@ -172,6 +174,7 @@ def expired_backups(history: ClusterHistory, keep: Keep, now: datetime) -> list[
 def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> list[Segment]:
     """The segments of a timeline that no time from `before_ms` on needs."""
     current = history.timelines[-1]
+    # Until a restored cluster has its own backup, it depends on the timeline that it was restored from.
     source = None if current.bases else restored_point(history, current)
     if stored.is_directory_shared or (source is not None and source.stored is stored):
         return []
@@ -186,6 +189,7 @@ def expired_records(stored: StoredTimeline, removed: Collection[Segment], before
 
     `removed` are the segments that expire with them.
     """
+    # The limit moves back to the last backup before it, except in an expired timeline without backups.
     if stored.backups or stored.last_time_ms >= before_ms:
         before_ms = max((base.time_ms for base in stored.bases if base.time_ms <= before_ms), default=0)
     delays = list(stored.delays)

@@ -77,6 +77,7 @@ class Manifests:
         self._secret = secret or self._name
         self._namespace = statefulset.namespace if statefulset else "kube-system"
         self._directories = self._node_directories()
+        """The directories of the node that the pod mounts, and whether each is writable. Empty if it needs no node."""
         overlaps = any(os.path.commonpath([path, _MOUNT]) in (path, _MOUNT) for path in self._directories)
         self._mount = _OTHER_MOUNT if overlaps else _MOUNT
         self._files: dict[str, str] = {}
@@ -84,6 +85,7 @@ class Manifests:
         self._references: list[dict[str, Any]] = []
         """Files from the StatefulSet's own Secrets and ConfigMaps."""
         self._config_map: dict[str, str] = {}
+        """The cluster file, if it has no secrets and the Secret is separate. Otherwise it is among `_files`."""
         identity_in_pod = self._add("identity", read_text(job.identity)) if job.identity else ""
         self._arguments = replace(job, identity=identity_in_pod).arguments
         self._variables = self._plain_variables()
@@ -175,6 +177,10 @@ class Manifests:
         return {**settings, **added}
 
     def _store(self, store: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
+        """Return one target's settings as the pod gets them. Its credential files are added to the Secret.
+
+        `prefix` keeps the file names of the second target apart from those of the first.
+        """
         settings = self._with_files(store, _CREDENTIAL_SETTINGS, prefix)
         if self._is_secret_separate and "secret-access-key" in settings:
             name, key = "secret-access-key-file", settings.pop("secret-access-key")
@@ -214,6 +220,7 @@ class Manifests:
         return f"{self._mount}/{name}"
 
     def _plain_variables(self) -> dict[str, str]:
+        """Return the pod's environment variables that are not secret. Files that they name are added to the Secret."""
         variables = self._job.requirements.variables
         local = (*_LOCAL_VARIABLES, *([] if self._directories else [CA_DIRECTORY]))
         values = {name: value for name, value in variables.items() if name not in local}
@@ -231,7 +238,10 @@ class Manifests:
 
     @property
     def _secret_variables(self) -> list[str]:
-        """An existing Secret has the credentials that this shell may lack."""
+        """The names of the environment variables that the pod reads from the Secret.
+
+        An existing Secret has the credentials that this shell may lack.
+        """
         names = list(self._job.requirements.secrets)
         if self._is_secret_named:
             needed = (name for store in self._job.stores for name in credential_variables(store))
@@ -241,6 +251,7 @@ class Manifests:
     # ---- the pod
 
     def _pod(self) -> dict[str, Any]:
+        """Return the pod's spec: on the control plane if it mounts a node's directories, and otherwise unprivileged."""
         sources = list(self._references)
         if self._files:
             sources.append(

@@ -78,7 +78,7 @@ class DirectoryTarget(MountedTarget):
             return is_new
 
     def _make_directories(self, relative: str) -> None:
-        """Only below the target's own directory: if that has vanished, its disk may have been unmounted."""
+        """Create a subdirectory and its parents, but never the target's own directory: its disk may be unmounted."""
         path = self.path
         self.require_mounted(os.listdir(path))
         for name in filter(None, relative.split("/")):
@@ -133,7 +133,10 @@ class DirectoryTarget(MountedTarget):
                     os.rmdir(os.path.join(self.path, directory))  # only if it is empty
 
     def _give_name(self, temporary: str, path: str) -> bool:
-        """Whether the name was free."""
+        """Link the temporary file to its final name. Returns whether the name was free.
+
+        Without hard links, the file is renamed after a check. That is not atomic, so the target is no longer exclusive.
+        """
         try:
             os.link(temporary, path)
             return True
@@ -160,6 +163,7 @@ class DirectoryTarget(MountedTarget):
 
     @contextlib.contextmanager
     def _problems(self) -> Iterator[None]:
+        """Turn an OSError into a Problem. For an impatient caller, first check once that the mount responds."""
         try:
             if self._needs_probe:
                 _await_response(self.path)

@@ -52,7 +52,7 @@ def open_azure(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]
 def open_objects(
     scheme: str, place: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True
 ) -> Target:
-    """Raises Problem without credentials or without the package."""
+    """Open the bucket and prefix in `place`, without a request. Raises Problem without credentials or the package."""
     url = f"{scheme}://{place}"
     bucket, _, prefix = place.partition("/")
     if not bucket:
@@ -74,6 +74,7 @@ def open_objects(
     }
 
     def make(*, retries: bool = True, **more: Any) -> Any:
+        """Create an obstore store with `more` options. Without `retries`, it never repeats a request by itself."""
         all_options = {**options, **more}
         place: dict[str, Any] = {"prefix": prefix.strip("/") or None, "client_options": client}
         place["retry_config"] = (_RETRY if patient else _QUICK_RETRY) if retries else {"max_retries": 0}
@@ -91,6 +92,8 @@ def open_objects(
 
 
 def _s3_listing(options: Mapping[str, Any], bucket: str, prefix: str) -> Callable[[str], list[Item]]:
+    """Return a function that lists the bucket without obstore, for names that obstore rejects as invalid paths."""
+
     def list_items(name_prefix: str) -> list[Item]:
         from balsad.balsadm.backup.targets.s3_listing import S3Listing
 
@@ -235,6 +238,7 @@ class ObjectTarget:
         self.url = url
         self._make = make
         self._options: dict[str, Any] = {}
+        """The options that were added to adapt to this store."""
         self._store = make()
         self._write_store: Any = None
         """It repeats no request, because `Retries` must know whether a write was sent twice."""
@@ -329,6 +333,7 @@ class ObjectTarget:
         offset = max(after, just_before_prefix).rstrip("/")
 
         def begin(package: Any, store: Any) -> Iterator[Any]:
+            """Start the listing and fetch its first page, so that `_call` can retry that request."""
             listing = iter(package.list(store, directory or None, offset=offset or None, chunk_size=PAGE_ITEMS))
             return chain([next(listing, [])], listing)
 
@@ -344,6 +349,7 @@ class ObjectTarget:
                     yield page
                 if names != sorted(names):
                     continue  # A store that lists in another order is read to the end.
+                # `after` advances, so that the direct listing below would not repeat what was already yielded.
                 after = max([after, *names[-1:]])
                 if after[: len(prefix)] > prefix:  # the listing has passed all names with the prefix
                     return
@@ -357,6 +363,7 @@ class ObjectTarget:
                 raise self._problem(error) from error
 
     def _list_despite_odd_name(self, prefix: str, error: Exception) -> Items:
+        """List a prefix below which obstore has rejected an object's name. Raises Problem if there is no other way."""
         problem = Problem("target-odd-name", url=self.url, reason=_summary(error))
         if self._list_directly is None:
             raise problem from error

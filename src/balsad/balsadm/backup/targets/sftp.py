@@ -114,6 +114,7 @@ class SftpTarget(MountedTarget):
         return await connection.start_sftp_client()
 
     def _wait(self, call: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the event loop's thread, and block until it ends or its time is up."""
         return asyncio.run_coroutine_threadsafe(asyncio.wait_for(call, self._call_s_max), self._loop).result()
 
     def _run(self, work: Callable[[Any], Coroutine[Any, Any, T]]) -> T:
@@ -121,6 +122,7 @@ class SftpTarget(MountedTarget):
         return self._retries.call(partial(self._attempt, work))
 
     def _attempt(self, work: Callable[[Any], Coroutine[Any, Any, T]]) -> T:
+        """Run `work` once. A lost connection is dropped, so that the next attempt reconnects. Raises Problem."""
         client = None
         try:
             client = self._client()

@@ -82,6 +82,7 @@ def verify_chain(
         if before.revision < fields["first"] <= revision:
             verdict.failures.append((finding_id, fields))
     for attempts_left in (2, 1, 0):  # a segment may be merged between the listing and the read
+        # The limit is lifted, so that segments which an earlier comparison has rejected are compared again.
         chain = extend(replace(before, limit=NO_LIMIT), store.segments(), revision)
         try:
             if chain.revision == revision:
@@ -107,6 +108,10 @@ def _compare(
     scratch: str,
     verdict: ChainVerdict,
 ) -> None:
+    """Build the chain's db in `scratch`, compare its hash with the backup's, and fill in `verdict`.
+
+    Nothing is compared if the backup has no verified hash.
+    """
     expected = verified_hash(archive, backup)
     if expected is None:
         return

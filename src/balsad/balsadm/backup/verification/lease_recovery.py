@@ -40,11 +40,13 @@ class LeaseUse:
 
 def read_lease_use(view: View, after_revision: int) -> LeaseUse:
     """Replay the rows of a db to find which leases have keys. Only deletions after `after_revision` count."""
+    # `leased` maps each present key to its lease. `deleted` has the leases that have lost a key by a deletion.
     leased: dict[bytes, int] = {}
     deleted: set[int] = set()
     for name, value in rows_after(view, 0):
         kv = decode(KeyValue, value)
         previous = leased.pop(kv.key, 0)
+        # A row's name begins with its revision, in eight bytes. That of a deletion is longer than that of a put.
         if len(name) == PUT_BYTES:
             deleted.discard(previous)
             if kv.lease:
@@ -102,9 +104,11 @@ def choose_leases(built: Mapping[int, int], use: LeaseUse, lists: NearestLists) 
     holder could renew it and assume that it still has its lock.
     """
     leases = dict(built)
+    # The list before the point is newer than the backup: only its leases remain, and those that have keys.
     if lists.before is not None:
         known = leases | lists.ttls
         leases = {lease: known[lease] for lease in known if lease in use.attached or lease in lists.before.ttls}
+    # A lease without keys has ended, unless the next list still has it. It is then added if it is missing.
     survivors = lists.after.ttls if lists.after else {}
     ended = (use.emptied & leases.keys()) - survivors.keys()
     leases = {lease: survivors[lease] for lease in use.emptied & survivors.keys()} | leases

@@ -164,6 +164,7 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
     rows = backend.pending_of(schema.KEY)
     size = 0
     for segment, data in store.read_all(chain.segments):
+        # Segments may overlap, so the revisions up to `added_until` are skipped.
         revision, place, added_until = 0, 0, last
         try:
             ttls.update(lease_ttls(data))

@@ -99,6 +99,7 @@ class RestoreTest:
         return RestoreTestResult(**response)
 
     def _await_response(self) -> dict[str, Any]:
+        """Show the other process's progress until its response arrives. If it dies first, return a problem."""
         assert self._process.stdout is not None
         advance: Advance = int
         with ExitStack() as stages:
@@ -141,6 +142,7 @@ class _ReportedStage:
 
 
 def main() -> None:
+    """Read one request from stdin, run the restore test, print the response, and exit."""
     # The process is short-lived, and collecting garbage among a million keys is slow.
     gc.disable()
     # The member's log must not be mistaken for the backup's output.
@@ -259,6 +261,7 @@ def _disable_auth(disk: Disk, path: str) -> None:
 
 
 async def _read_all(client: Client, count: int) -> None:
+    """Read every key with its value. Raises ValueError unless there are `count` of them."""
     from balsad.balsadm.cluster.paging import PrefixScan
 
     seen = 0
@@ -273,6 +276,7 @@ async def _contents(client: Client, total: int) -> dict[str, int]:
     from balsad.client import prefix_end
 
     counts: dict[str, int] = {}
+    # Each pass reads the next key, counts all keys with its prefix, and continues after that prefix.
     key = _EVERYTHING
     for _ in range(PREFIXES_MAX):
         first = await client.kv.get(key, _EVERYTHING, limit=1, keys_only=True)
