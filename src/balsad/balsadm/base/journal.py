@@ -99,7 +99,7 @@ class Journal:
 
     @property
     def outer(self) -> Journal | None:
-        """See WITHIN."""
+        """The interrupted operation under whose locks this one runs, with its lines not read yet; None without one."""
         name = self.facts.get(WITHIN)
         return Journal(os.path.join(os.path.dirname(self.directory), name)) if name else None
 
@@ -131,6 +131,7 @@ class Journal:
 
     def begin(self, **facts: object) -> None:
         """Write the plan: from now on the repair is in progress. Raises Problem if another one of its cluster is."""
+        # This lock makes the check for another repair and the writing of the plan one step.
         gate = os.open(os.path.join(os.path.dirname(self.directory), "lock"), os.O_RDWR | os.O_CREAT, 0o600)
         try:
             fcntl.flock(gate, fcntl.LOCK_EX)
@@ -170,6 +171,7 @@ class Journal:
         return False
 
     def _open(self) -> None:
+        """Open the journal's file and lock it until `close`. Raises Problem if another process has the lock."""
         self._file = os.open(self.path(FILE), os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -192,7 +194,7 @@ class Journal:
         return self
 
     def write(self, step: str, state: str, **facts: object) -> None:
-        """Returns once the line is on the disk."""
+        """Append a line, and return once it is on the disk. `state` is "begun" or "done"."""
         if state == "done" and not facts.get("abandoned"):
             self._persist_work_files()
         entry = {"at": round(datetime.now(UTC).timestamp(), 3), "step": step, "state": state, "facts": facts}
@@ -201,6 +203,7 @@ class Journal:
         self._take(json.loads(json.dumps(entry)))
 
     def _persist_work_files(self) -> None:
+        """Sync the files and directories beside the journal that have changed since the last call."""
         present = {}
         for directory, _, names in os.walk(self.directory):
             for path in (directory, *(os.path.join(directory, name) for name in names)):
@@ -212,6 +215,7 @@ class Journal:
         self._synced = present
 
     def _take(self, entry: Mapping[str, Any]) -> None:
+        """Apply one line to `facts`, `done` and `begun`."""
         if entry["facts"]:
             self.facts = self.facts | entry["facts"]
         if entry["state"] == "done":

@@ -28,7 +28,10 @@ EXIT_CODES: Final = {
 
 
 class Problem(Exception):
-    """`id` names the text `problem.ID` in `balsad/balsadm/texts`; `facts` fill its placeholders."""
+    """`id` names the text `problem.ID` in `balsad/balsadm/texts`; `facts` fill its placeholders.
+
+    `code` is the command's exit code. A subclass with `ids=[...]` becomes the type of the problems with those IDs.
+    """
 
     _types: ClassVar[dict[object, type[Any]]] = {}
 

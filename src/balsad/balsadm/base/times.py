@@ -43,6 +43,7 @@ _DAYS_BEFORE: Final = {"today": 0, "今天": 0, "yesterday": 1, "昨天": 1, "�
 # Patterns are compiled on first use; most commands parse no time.
 _DURATION_PART: Final = r"(\d+\.?\d*|\.\d+|an?(?= )) ?([^\W\d]+)(?:,? and |,? )?"
 _WEEKDAY: Final = r"^(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? "
+# It matches an hour, then minutes and seconds or am/pm (`half`), then an optional offset or name of a zone.
 _TIME_OF_DAY: Final = (
     r"(?:(?<=\d)[t_]|(?<![\d:]))(?:at )?(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d)(?P<fraction>[.,]\d+)?)?"
     r"|(?= ?[ap]m\b))(?: ?(?P<half>[ap])m\b)?"
@@ -84,7 +85,10 @@ class _AmbiguousTimeError(Exception):
 
 
 def _normalize(text: str) -> str:
-    """Full-width characters, case, extra whitespace, and the quotes or brackets that were copied along."""
+    """Unify full-width characters, case and whitespace, and strip quotes or brackets that were copied along.
+
+    A text that is too long becomes empty, which no parser accepts.
+    """
     if len(text) > _TEXT_CHARS_MAX:
         return ""
     # An upper-case M is a month for systemd, and must not become minutes.
@@ -106,6 +110,7 @@ def _duration_or_none(text: str) -> float | None:
 
 
 def _parse_time(text: str, now: datetime) -> datetime:
+    """Parse normalized text as a relative time, a Unix time, or a day and a time of day. Raises ValueError."""
     if text in ("now", "现在"):
         return now
     if ago_s := _duration_or_none(re.sub(r"^(?:now)?-| ago$| ?以?前$", "", text)):
