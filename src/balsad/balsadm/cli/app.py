@@ -31,6 +31,7 @@ _REPAIRS: Final = ("recover", "restore")
 
 
 def run(console: Console, args: list[str]) -> int:
+    """Parse the arguments, and print help or run the subcommand. Returns the exit code."""
     texts = Texts(language_of(_peek_flag(args, "lang"), os.environ))
     root = make_root()
     root.add_help_flag()  # otherwise the word after it would be taken for its value
@@ -74,6 +75,7 @@ def _run_subcommand(context: Context) -> int:
             suppress(Done),
         ):
             context.check_arguments()
+            # A repair contacts the same hosts many times, and must not wait each time for one that is down.
             if "gone" in context.requested or context.name.partition(" ")[0] in _REPAIRS:
                 from balsad.balsadm.cluster.routes import wait_only_once
 
@@ -101,6 +103,7 @@ def _import_function(name: str) -> Callable[[Context], None]:
 
 def _list_statefulsets(context: Context) -> None:
     """Suggest StatefulSets that may run etcd, if nothing has named a cluster and this machine has no member."""
+    # `connection` is a cached property. `vars` reads it only if the command has already built it.
     connection, output = vars(context.session).get("connection"), context.output
     has_members = output.result.get("members") or output.result.get("situation", "not-found") != "not-found"
     if context.name not in ("recover", "doctor", "status") or output.code != FAILED or has_members:
@@ -144,6 +147,7 @@ def _find(root: Command, args: list[str]) -> tuple[Command, list[str], bool]:
 
 
 def _unknown(command: Command, word: str, args: list[str]) -> Problem:
+    """Return the problem for an unknown subcommand: a pointer from etcdctl's name for it, or the nearest name."""
     following = args[args.index(word) + 1 :] if word in args else []
     if problem := redirect([*command.path.split()[1:], word, *following]):
         return problem

@@ -1,4 +1,7 @@
-"""`balsadm help` and `balsadm COMMAND --help`, built from the command tree and the texts."""
+"""`balsadm help` and `balsadm COMMAND --help`, built from the command tree and the texts.
+
+Widths named `cells` count the character cells of a terminal, of which a Chinese character takes two.
+"""
 
 from __future__ import annotations
 

@@ -58,6 +58,7 @@ def holder_of(context: Context, name: str) -> Context:
 
 
 def check(context: Context) -> None:
+    # Fail early if the key file cannot be read.
     context.backups.identities()
     for_each_target(context, _check)
 
@@ -115,7 +116,10 @@ def save_settings(context: Context, archive: Archive, made: BackupOutcome) -> No
 
 
 def _new_settings(context: Context, cluster: KnownCluster, url: str, made: BackupOutcome) -> dict[str, Any]:
-    """The run that names the first target saves all its settings. A later one saves only that it encrypts."""
+    """Return the settings that this run adds to the policy, and report the flags that it does not save.
+
+    The run that names the first target saves all its settings. A later one saves only that it encrypts.
+    """
     policy, given = cluster.backup, settings_of_flags(context.backups.overrides)
     known = str(policy.get("target", ""))
     if known and not is_same_target(url, known):

@@ -51,6 +51,7 @@ from balsad.ctl.console import Exit
 
 
 def run(context: Context) -> None:
+    """`backup run`: back up to each target once, or with --every at each interval until interrupted."""
     refuse_empty(context, "target", "recipient", "member", "every", "once-per")
     if context.flags.on("no-restore-test"):
         context.ignore_flags("read-all", because="--no-restore-test")
@@ -77,6 +78,10 @@ def _run_once(context: Context, once_per_s: int = 0) -> None:
 
 
 def _back_up(context: Context, once_per_s: int) -> None:
+    """Take a backup in one target, report it, and save the settings and metrics.
+
+    If an installer is waiting for this job's first backup, it gets a response; see schedule/handshake.py.
+    """
     begin, title = time.monotonic(), context.session.connection.title
     handshake = Handshake(JobKind.BACKUP, title, is_copy=context.selects_copy)
     request = handshake.pending() if context.flag("once-per") else None
@@ -100,6 +105,10 @@ def _back_up(context: Context, once_per_s: int) -> None:
 
 
 def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be_own: bool) -> BackupOutcome:
+    """Check the target and its policy, then take a backup or wait for another host's. Raises Problem.
+
+    With `must_be_own`, another host's backup is not accepted instead.
+    """
     session, spool = context.session, context.backups.spool(archive.target.url)
     try:
         check_new_target(context.output, archive, spool)
@@ -107,6 +116,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         source = SourceMember(session.client, session.loop, session.timeout_s, tls, login)
         options = _options(context, once_per_s)
         has_own_key = options.recipients != context.backups.named_recipients()
+        # Another host's backup would not honor a key or a member that was chosen for this manual run.
         if must_be_own or (
             not options.once_per_s and (has_own_key or context.given("recipient", "unencrypted", "member"))
         ):
@@ -240,6 +250,7 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
 
 
 def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
+    """Report what the backup has shown about the target: a new timeline, lost data, or failed retention."""
     assert outcome.manifest is not None
     timeline, about = outcome.manifest.timeline, context.session.connection.title
     if timeline is not None and outcome.has_started_timeline and timeline.has_diverged:
@@ -294,6 +305,7 @@ def _write_metrics(context: Context, outcome: BackupOutcome | None, seconds: flo
 
 
 def list_all(context: Context) -> None:
+    """`backup list`: print the backups, timelines and snapshots of all clusters in the target."""
     refuse_empty(context, "max-age")
     archive = context.backups.recent_archive()
     revision = cluster_revision(context.session)
@@ -301,6 +313,7 @@ def list_all(context: Context) -> None:
     own = _own_history(context, catalog)
     clusters = catalog.clusters()
     if own is not None and own.timelines:
+        # The selected cluster's history includes those under its former names, which are not listed twice.
         clusters = [own, *(other for other in clusters if other.current not in own.timelines)]
     clusters.sort(key=lambda history: history.name)
     now = datetime.now(UTC)
@@ -360,12 +373,14 @@ def _as_warning(finding: Finding) -> Finding:
 
 
 def _own_history(context: Context, catalog: Catalog) -> ClusterHistory | None:
+    """Return the selected cluster's timelines; None if the target has several clusters and none is selected."""
     with suppress(ClusterAmbiguous):
         return select_history(context.backups, catalog)
     return None
 
 
 def _check_age(context: Context, backups: Sequence[Backup], snapshots: Sequence[StoredSnapshot], now: datetime) -> None:
+    """With --max-age, report an error unless a verified backup is that recent. Without backups, a snapshot counts."""
     if max_age := context.flags.text("max-age"):
         age = timedelta(seconds=parse_duration(max_age))
         if snapshots and not backups:
@@ -465,6 +480,7 @@ def prune(context: Context) -> None:
 
 
 def _prune(context: Context) -> None:
+    """Remove one target's expired backups, then its expired segments, then the files of unfinished runs."""
     archive = Archive(context.backups.target(), EVERYTHING)
     keep, now = context.backups.keep(), datetime.now(UTC)
     history = _prunable(context, load_catalog(archive))

@@ -64,6 +64,7 @@ _NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-fi
 
 
 def run(context: Context) -> None:
+    """Take the steps in the module's diagram. `earlier` is the cluster's entry in the cluster file, if it has one."""
     _check_flags(context)
     session, output = context.session, context.output
     earlier = _known_cluster(context)
@@ -82,6 +83,7 @@ def run(context: Context) -> None:
     cluster = KnownCluster(name=identity.name, path=path, settings={**settings, "backup": draft.policy})
     session.connection, session.cluster_name = replace(session.connection, cluster=cluster), cluster.name
     policies = BackupSettings(session, {}).each_target()
+    # Invalid retention rules raise Problem here, before anything is changed.
     for policy in policies:
         policy.keep()
     has_channels = bool(load_settings(context).channels)
@@ -154,7 +156,10 @@ def _check_flags(context: Context) -> None:
 
 
 def _known_cluster(context: Context) -> KnownCluster | None:
-    """The selected cluster, if it is in the cluster file."""
+    """The selected cluster, if it is in the cluster file.
+
+    A name in the arguments is copied into --cluster, so that the session selects that cluster.
+    """
     session, flag = context.session, context.flags.flags["cluster"]
     if not context.args:
         return session.connection.cluster
@@ -212,7 +217,10 @@ def _log_in(context: Context) -> None:
 def _identify(
     context: Context, earlier: KnownCluster | None, settings: Mapping[str, Any], draft: Draft
 ) -> ClusterIdentity:
-    """A target tells clusters apart by their names, so a new cluster must not take another one's."""
+    """Return the cluster's identity. Without a name, it gets the one that the target knows it by, or `default`.
+
+    A target tells clusters apart by their names, so a new cluster must not take another one's.
+    """
     name = earlier.name if earlier else "".join(context.args)
     cluster = ClusterIdentity(
         name, settings.get("id") or context.session.cluster_id(), addresses_of(settings["endpoints"])
@@ -229,7 +237,10 @@ def _identify(
 
 
 def _adopt_like(context: Context, name: str, settings: dict[str, Any], draft: Draft) -> list[Finding]:
-    """The other host may be down. The backups then need this guard all the more, so that only yields a finding."""
+    """With --like, copy the guard's settings from another host's cluster file. Returns a finding if that fails.
+
+    The other host may be down. The backups then need this guard all the more, so that only yields a finding.
+    """
     if location := context.flag("like"):
         try:
             adopt_model(read_model(location, name), settings, draft.policy)
@@ -252,6 +263,7 @@ def _plan(
     sheet: FileChange,
     publications: Sequence[Publication],
 ) -> Iterator[str]:
+    """Yield the text of each step, for the confirmation."""
     text = context.text
     yield text("protect.step-test", urls=", ".join(redact(store["target"]) for store in draft.stores))
     if draft.key is not None:
@@ -340,6 +352,7 @@ def _old_keys(draft: Draft, identity: ClusterIdentity, policies: Sequence[Backup
         history = state.catalog.history_of(identity)
         if old := backups_of_other_keys(history.backups, policy.recipients()):
             keep, branches = policy.keep(), history.branches()
+            # A backup of an ended branch may be kept until `keep.replaced`, or for ever if that is not set.
             has_ended = any(own in old for branch in branches[:-1] for stored in branch for own in stored.backups)
             until = last_expiry(old, keep, policy.every_s())
             if until is not None and has_ended:
@@ -357,7 +370,10 @@ def _old_keys(draft: Draft, identity: ClusterIdentity, policies: Sequence[Backup
 
 
 def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
-    """A policy is stored in its target, so the guards that use the former one cannot learn of the change."""
+    """Yield a finding for each other host whose guard still writes to the target that this policy leaves.
+
+    A policy is stored in its target, so the guards that use the former one cannot learn of the change.
+    """
     former, now = draft.former, time.time()
     if former is None or any(is_same_target(former.archive.target.url, store["target"]) for store in draft.stores):
         return

@@ -94,6 +94,7 @@ def _install(context: Context, given: Job) -> None:
     """Install and start the job, and say what it has saved, what it replaces, and what remains unprotected."""
     from balsad.balsadm.invocation.installation import Installation
 
+    # `given` has the flags as they were typed. In `job`, a flag that has moved into the policy is empty.
     output, job = context.output, _with_saved_flags(given, saves_every=bool(context.given("every", "follow")))
     systemd.require_systemd()
     output.result["command"] = job.command
@@ -114,6 +115,7 @@ def _install(context: Context, given: Job) -> None:
         if len(load_history(settings, settings.archive()).backups) == 1:  # No backup may expire because of a default.
             note_backup(job.cluster.path, job.cluster.name, {"keep": KEEP})
             output.say("backup.keep-noted", path=job.cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
+    # Warn if the target that was in use until now gets no more backups.
     if earlier:
         replaced = earlier.target_url
     else:
@@ -147,6 +149,7 @@ def _with_saved_flags(job: Job, *, saves_every: bool) -> Job:
 
 
 def _saving(job: Job, **settings: str) -> Job:
+    """Return the job with these settings in its cluster's policy. Empty ones are skipped, and nothing is written."""
     policy = {**job.cluster.backup, **{name: value for name, value in settings.items() if value}}
     return replace(job, time="", cluster=replace(job.cluster, settings={**job.cluster.settings, "backup": policy}))
 

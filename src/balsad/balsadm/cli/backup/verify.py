@@ -37,6 +37,7 @@ def verify(context: Context) -> None:
         name = "latest"
     if name in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
+    # The name may select a snapshot that another tool has stored. `latest` does so only if there is no backup.
     try:
         snapshot = "" if name == "latest" else selected_snapshot(context, name)
         if not snapshot:
@@ -49,6 +50,7 @@ def verify(context: Context) -> None:
 
 
 def _verify_backup(context: Context, name: str) -> None:
+    """Check one backup and its timeline's segments. For `latest`, also check that a restore would succeed."""
     archive = context.backups.recent_archive(accepts_summary=False)
     history, backup = find_backup(context.backups, archive, name)
     stored = history.timeline_of(backup.name)
@@ -68,6 +70,7 @@ def _verify_backup(context: Context, name: str) -> None:
         with context.output.progress("restore.progress", backup.manifest.file.size) as meter:
             archive.read(backup, identities, None, meter.advance)
         context.output.say("backup.verified", name=backup.name, parts=len(backup.manifest.parts))
+        # The parts were just read, so records of damage are out of date. A failed restore test still counts.
         if replace(backup, damaged_files=()).state == "failed":
             remedy = balsadm("backup show", backup.name)
             context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)

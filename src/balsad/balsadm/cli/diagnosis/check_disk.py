@@ -76,6 +76,7 @@ def run(context: Context) -> None:
 
 
 def _local_disk(directory: str) -> _Disk:
+    """Return the disk of a local directory, with the running members whose data may be on the same device."""
     if not os.path.isdir(directory):
         raise Problem("check-disk-directory", code=USAGE, path=directory)
 
@@ -94,6 +95,7 @@ def _local_disk(directory: str) -> _Disk:
 
 
 def _member_disks(session: ClusterSession, names: Sequence[str]) -> list[_Disk]:
+    """Return the WAL directory of each named member, or of all members. Raises Problem if one is unknown."""
     members = {member.name: member for member in inspect_members(session, connect(session, may_be_down=True))}
     disks = []
     for name in dict.fromkeys(names or members):

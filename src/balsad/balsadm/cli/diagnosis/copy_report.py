@@ -1,4 +1,9 @@
-"""What `recover` and `doctor` say about copies of the data: how many keys only each has, and under which prefixes."""
+"""What `recover` and `doctor` say about copies of the data: how many keys only each has, and under which prefixes.
+
+The *current* data is the copy with which the cluster would continue. The *choices* are the copies between which the
+operator must decide. A `Comparison` of a copy with the current data has two `Side`s, each with what only it has:
+`theirs` is the copy's, and `ours` the current data's. See survey/readings/copies.py.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +67,7 @@ def describe_copies(copies: Sequence[DataCopy], choices: Sequence[DataCopy]) -> 
     sides, best = _sides(choices, current), next(iter(compared))
     counts = [(*_cells(copy), *_key_cells(copy, sides.get(copy.name))) for copy in choices]
     items: list[Item] = [Detail(Table(counts, ("copy", "kind", "written", "keys", "only-there")))]
+    # The current data comes last. Of several copies with equal sides, only the first is described.
     described: list[Side] = []
     for copy in sorted(choices, key=lambda copy: copy.name == current):
         if (side := sides.get(copy.name)) is not None and (copy.name == current or side not in described):
@@ -75,6 +81,7 @@ def _current(copies: Sequence[DataCopy]) -> str:
 
 
 def _compared(copies: Sequence[DataCopy]) -> dict[str, Comparison]:
+    """Return by name the comparisons of the copies that no later copy continues, in the order of `copies`."""
     return {copy.name: copy.comparison for copy in copies if copy.comparison and not copy.continued_by}
 
 
@@ -88,6 +95,7 @@ def _sides(copies: Sequence[DataCopy], current: str) -> dict[str, Side]:
 
 
 def _own_keys(copy: DataCopy, side: Side) -> Iterator[Item]:
+    """Yield a summary of the keys that only this copy has, and their list as details."""
     keys = own_keys(side)
     fields = {"name": _title(copy), **KeyTally.of(keys).fields, "leased": len(side.leased)}
     if keys:
@@ -104,6 +112,7 @@ def _title(copy: DataCopy) -> Note:
 
 
 def _cells(copy: DataCopy) -> tuple[str, Note, str]:
+    """Return a copy's name, kind and time of writing, as table cells."""
     kind = Note(f"copy.{copy.kind}", {"path": redact(copy.path)})
     if copy.is_damaged or copy.is_running:
         kind = Note("copy.damaged" if copy.is_damaged else "copy.running", {"kind": kind})
@@ -115,6 +124,7 @@ def _cells(copy: DataCopy) -> tuple[str, Note, str]:
 
 
 def _key_cells(copy: DataCopy, side: Side | None) -> tuple[str, str | Note]:
+    """Return the cells with the number of a copy's keys, and of those that only it has."""
     if side is None:
         return "-", Note("copy.continued", {"name": copy.continued_by}) if copy.continued_by else "-"
     return f"{side.key_count:,}", f"{side.own_count:,}"
@@ -132,6 +142,8 @@ def _fields(copy: DataCopy, side: Side | None) -> dict[str, object]:
 
 
 def _differences(name: str, current: str, comparison: Comparison) -> Iterator[Item]:
+    """Yield the differences other than own keys: conflicts, v2 keys, deletions, and users and roles."""
+
     def about(text_id: str, keys: Sequence[bytes], name: str, other: str) -> Iterator[Item]:
         names = {"name": name, "other": other}
         if (tally := KeyTally.of(keys, comparison.leased)).count:

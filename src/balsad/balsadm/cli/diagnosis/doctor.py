@@ -29,6 +29,7 @@ from balsad.balsadm.texts import Note, Texts
 
 
 def run(context: Context) -> None:
+    """Run the named checks, or all. Only a run of all checks also names the situation and its repair."""
     from balsad.balsadm.survey.situations import situations
 
     ids, output, connection = context.args, context.output, context.session.connection
@@ -42,6 +43,7 @@ def run(context: Context) -> None:
     try:
         report = _examine_twice(context, inspects_hosts=inspects_hosts)
     except Problem as problem:
+        # The usual message of some problems advises `doctor`. Those have a text `survey.ID` for use here.
         if f"survey.{problem.id}" not in context.text or problem.code == USAGE:
             raise
         output.record_failure(problem)  # its own message advises this command
@@ -156,6 +158,7 @@ def doctor_report(
             lines.append(item)
 
     later = found.later_steps
+    # List the warnings in one block, without their remedies.
     if only_repair and (warnings := [step for step in later if isinstance(step, Finding)]):
         parts = [part for warning in warnings for part in (warning, *warning.symptoms)]
         lines += [Note("doctor.can-wait", {}), Indented(Faults(parts))]

@@ -34,10 +34,14 @@ _LIMITS: Final = {
     "snapshots": "--max-snapshots",
     "old": str(balsadm("recover clean")),
 }
+"""For each part of a volume: the flag or command that limits its size."""
 
 
 def report_sizes(context: Context, members: Sequence[MemberStatus]) -> None:
-    """A defragmentation applies to one member, so their files can differ."""
+    """Print the size of each member's database, if they differ by more than a tenth.
+
+    A defragmentation applies to one member, so their files can differ.
+    """
     statuses = {member.name: member.status for member in members if member.status is not None}
     context.output.result["members"] = [
         {"name": name, "size": status.dbSize, "in_use": status.dbSizeInUse} for name, status in statuses.items()
@@ -93,7 +97,7 @@ def _read_volumes(probe: HostProbe | None) -> tuple[Volume, ...] | Problem:
 
 
 def _print_volumes(context: Context, volumes: Sequence[tuple[str, Volume]]) -> None:
-    """Those of the member with the fullest one."""
+    """Print what fills the volumes of the member that has the fullest one."""
     name, _ = max(volumes, key=lambda pair: pair[1].share)
     for volume in (volume for owner, volume in volumes if owner == name):
         size, percent = humanize_bytes(volume.size), round(100 * volume.share)
@@ -107,7 +111,10 @@ def _print_volumes(context: Context, volumes: Sequence[tuple[str, Volume]]) -> N
 
 
 def _report_v2(context: Context, member: MemberStatus, probe: HostProbe | None) -> None:
-    """With the API off, only the member's files show the keys."""
+    """Print the size and the prefixes of the v2 keys, if there are any.
+
+    With the API off, only the member's files show the keys.
+    """
     output, is_off = context.output, False
     try:
         served = measure_v2(member.endpoint, page_tls(context.session.connection))
@@ -132,7 +139,7 @@ def _report_v2(context: Context, member: MemberStatus, probe: HostProbe | None) 
 
 
 def _stored_v2(probe: HostProbe) -> V2Usage | None:
-    """Raises Problem, OSError."""
+    """Measure the v2 keys in a member's files; None if it cannot have any. Raises Problem, OSError."""
     from balsad.balsadm.hosts.usage import may_have_v2_keys
 
     host, _ = probe.locate()

@@ -1,4 +1,8 @@
-"""The output of `balsadm top`: the likely cause, the members, the busiest calls, prefixes and clients."""
+"""The output of `balsadm top`: the likely cause, the members, the busiest calls, prefixes and clients.
+
+`View` turns a sample into lines and tables, and `report` prints them once. A `Cell` is an entry of a table. The widths
+named `cells` are something else: they count the character cells of a terminal.
+"""
 
 from __future__ import annotations
 
@@ -134,6 +138,7 @@ def _sentence(texts: Texts, finding: Finding) -> str:
 
 
 def _summary(texts: Texts, sample: ClusterSample) -> str:
+    """Return one sentence: the first cause, or else a symptom, or why there is none."""
     if findings := _findings(sample):
         return _sentence(texts, findings[0])
     if not sample.measured:
@@ -268,6 +273,7 @@ class View:
 
 
 def _checked(texts: Texts, sample: ClusterSample) -> Iterator[str]:
+    """Yield the sentences for a sample without a cause: what was checked, the busiest call, and the use of memory."""
     if sample.measured:
         yield texts("top.checked")
     if sample.calls:

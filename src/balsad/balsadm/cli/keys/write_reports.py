@@ -1,4 +1,10 @@
-"""What a merge, a rollback, `restore --prefix` and `k8s undo` print. All functions are pure."""
+"""What a merge, a rollback, `restore --prefix` and `k8s undo` print. All functions are pure.
+
+These commands write old keys from a *source* into the cluster. An `ObjectLayout` says which keys are objects of
+Kubernetes. An object is *maintained* if Kubernetes creates it by itself, so no command is suggested for it. It is
+*stranded* if it is left out because its owner or claim is missing. `Brief` items appear only in the brief output, and
+`Detail` items only in the verbose one.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +38,9 @@ class SourceArguments:
     point: str = ""
     """The value of `--to` or `--at`; empty if those cannot name it."""
     restore_args: Sequence[str] = ()
+    """The arguments with which `restore` selects it."""
     flags: Sequence[str] = ()
+    """The flags that select the backups, such as `--target`."""
 
     def restore_prefix(self, prefix: bytes) -> NextCommand:
         return balsadm("restore", *self.restore_args, *self.flags, b"--prefix=" + prefix)
@@ -42,6 +50,7 @@ class SourceArguments:
         return bool(self.point) and not is_prefix(key)
 
     def take_value(self, key: bytes) -> NextCommand:
+        """Return the command that gives one key its value from the source, or else restores it as a prefix."""
         if not self.can_select(key):
             return self.restore_prefix(key)
         return _rollback(key, "--to", self.point, *self.flags)
@@ -136,6 +145,7 @@ def objects_report(plan: ObjectPlan, source: SourceArguments) -> Report:
         cost.append(Note("finding.owns-claim", {"about": label(layout, key), "claim": label(layout, claim)}))
     if plan.unchecked_count:
         cost.append(Note("objects.unchecked", {"count": plan.unchecked_count}))
+    # Suggest restoring the namespaces of the missing owners.
     lacking = [other for key, other in plan.stranded.items() if not layout.is_maintained(key)]
     namespaces = {layout.parents(key)[0] for key in lacking if layout.place(key)[0]}
     commands = _undo_commands(layout, namespaces, source)
@@ -180,6 +190,7 @@ def cut_off_report(layout: ObjectLayout, outcome: Outcome, planned_count: int) -
 def leases_report(
     layout: ObjectLayout, expired: Sequence[bytes], held: Sequence[bytes], run_out: Sequence[bytes]
 ) -> Report:
+    """List the keys that are left out because of their leases, with one text for each reason."""
     groups = {"keys.expired": expired, "keys.held": held, "keys.run-out": run_out}
     return Report(cost=[item for text_id, keys in groups.items() for item in _counted(text_id, layout, keys)])
 
@@ -193,6 +204,7 @@ def unnoticed_report(keys: Collection[bytes], retry: NextCommand | None) -> Repo
 
 
 def undo_step(undo: UndoRange, *, can_wait: bool = False) -> NextStep:
+    """Return the `rollback` command that undoes the writes."""
     flags = ["--prefix"] if undo.is_prefix and not undo.name.endswith(b"/") else []
     flags += ["--to", str(undo.before)]
     if undo.until is not None:
@@ -242,6 +254,7 @@ def dependents_report(layout: ObjectLayout, keys: Sequence[bytes], source: Sourc
 
 
 def merge_report(layout: ObjectLayout, plan: MergePlan, source: SourceArguments) -> Report:
+    """Report what a merge writes, what it leaves as it is, and the commands that restore those keys too."""
     cost = _counted("merge.estimated", layout, plan.estimated)
     if any(map(layout.directory, plan.guards)):
         cost.append(Note("merge.mix", {}))

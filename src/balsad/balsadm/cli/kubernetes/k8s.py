@@ -1,4 +1,8 @@
-"""`balsadm k8s ls|get`: Kubernetes' objects, read from etcd, a backup or a file, without the API server."""
+"""`balsadm k8s ls|get`: Kubernetes' objects, read from etcd, a backup or a file, without the API server.
+
+A kind's *directory* is its part of the key below the root, such as `pods` or `GROUP/PLURAL`. That of a custom kind is
+found from the CustomResourceDefinitions (the *definitions*). A `State` is the keys at one revision.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +108,7 @@ def root_of(context: Context) -> str:
 
 @contextmanager
 def needs(prefix: bytes, *, writes: bool = False, to_find: str = "") -> Iterator[None]:
-    """Report which keys the user needs permission to read.
+    """Turn a permission error in the block into a Problem that names the `prefix` to which the user needs access.
 
     `to_find` is a kind for which `prefix` is read only to locate it; naming its group makes that unnecessary.
     """
@@ -161,6 +165,7 @@ def of_kind(context: Context, state: State, kind: str, namespace: str = "") -> l
     Raises Problem where there is no such kind.
     """
     root = root_of(context)
+    # Try the directory that the name suggests, then those of the definitions, and at last search all keys.
     directory = likely_directory(kind)
     listed = _in_directory(context, state, directory, namespace) if directory else []
     if listed:
@@ -215,6 +220,7 @@ def find(context: Context, state: State, kind: str, name: str) -> tuple[Object, 
     namespace = context.flags.text("namespace") or _NAMESPACE
     listed = of_kind(context, state, kind, namespace)
     everywhere = [obj for obj in listed if obj.name == name]
+    # Only this namespace was listed. Search the others, so that the error can say where the object is.
     if not everywhere and any(obj.namespace == namespace for obj in listed):
         with suppress(NotPermitted, ObjectsNotPermitted):
             everywhere = [obj for obj in of_kind(context, state, kind) if obj.name == name]

@@ -74,9 +74,11 @@ def delete(context: Context) -> None:
 
 
 def _delete_named(context: Context) -> None:
+    """Show, confirm and delete one object with its contents. With --finalizers-only, remove their finalizers."""
     with needs_kind(context, named(context)[0], with_contents=True) as about:
         state = context.session.call(LiveState.at(context.session.client, about))
     chosen, finalizers_only = choose(context, state), context.flags.on("finalizers-only")
+    # `own` is the named object's value. `survey.touched` are the keys that are deleted or lose finalizers.
     own = context.session.call(state.load([chosen.about.key])).get(chosen.about.key)
     survey = survey_objects(context.session, chosen, finalizers_only)
     _show(context, chosen, own, survey)
@@ -253,6 +255,7 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
 
 
 def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: ObjectCensus) -> None:
+    """Print the object, what its deletion waits for, and its contents, those with finalizers first."""
     about = chosen.about
     context.output.result.update(kind=about.kind, namespace=about.namespace, name=about.name, inside=len(chosen.inside))
     since = read_metadata(own).get("deletionTimestamp")
@@ -277,6 +280,7 @@ def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Object
 
 
 def report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> None:
+    """Report keys that clients have changed or created meanwhile, and set the exit code to PARTLY if there are any."""
     reported = context.output.result.get("changed_meanwhile")
     context.output.result["changed_meanwhile"] = [*(reported if isinstance(reported, list) else ()), *keys]
     listed_keys = keys if context.output.format == "json" else keys[:_SHOWN]

@@ -27,6 +27,7 @@ from balsad.balsadm.operations.upgrade.survey import lowest_series, survey
 
 
 def run(context: Context) -> None:
+    """Select the action by the combination of flags. Raises Problem for any other combination."""
     flags = context.flags
     given = {name for name in ("check", "finalize", "rollback") if flags.on(name)}
     given |= {name for name in ("to", "level", "only") if flags.flags[name].changed}
@@ -48,6 +49,7 @@ def run(context: Context) -> None:
 
 
 def _show(context: Context) -> None:
+    """Print each member's version and program, and the member whose switch an upgrade has held back."""
     members = sorted(survey(context.session, _connect(context)), key=lambda member: member.name)
     rows = []
     for member in members:
@@ -92,6 +94,7 @@ def _upgrade(context: Context, timeout_s: float) -> None:
             context.output.result["release"] = str(check.target)
             return plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
 
+        # For balsad, the goal's version is the requested level: the etcd series as which it runs.
         wanted = replace(release, version=context.flags.text("level")) if release.balsad else release
         goal = UpgradeGoal(action=Action.UPGRADE, names=tuple(context.flags.texts("only")), release=wanted)
         if not runner.carry_out(cluster, journal, Rollout, make_plan, goal):
@@ -100,6 +103,7 @@ def _upgrade(context: Context, timeout_s: float) -> None:
 
 
 def _finalize(context: Context, timeout_s: float) -> None:
+    """Switch the member that an upgrade has held back, if there is one."""
     runner = start(context)
     cluster = _connect(context)
     with runner.prepared() as journal:
@@ -115,6 +119,7 @@ def _finalize(context: Context, timeout_s: float) -> None:
 
 
 def _roll_back(context: Context, timeout_s: float) -> None:
+    """Undo the last upgrade that is still in effect. An interrupted upgrade is abandoned in favor of this."""
     records = read_records(context.session.connection.title)
     last = records[-1] if records else None
     supersedes = last is not None and last.is_interrupted and last.plan.action != Action.ROLLBACK

@@ -138,6 +138,7 @@ def named_cluster(context: Context) -> ClusterClient | None:
 
 
 def known_revision(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> int:
+    """Return a lower bound of the revision that the cluster had reached, by its members, backups and journals."""
     return read_past(context.session, context.output, cluster, origin_of(context, source)).revision
 
 
@@ -154,6 +155,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     """--print: write a script and an archive for each member, with which the operator restores its host by hand."""
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
+    # `named` is the list of --members, `known` the full list of members, and `wanted` the names to write for.
     named = members_flag(context)
     stamp, cluster = new_stamp(), named_cluster(context)
     known = named if named.members else _members_to_print(context, cluster, source.path)
@@ -171,6 +173,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
         context.output.find("v2-stored-only", about=source.name)
         v2 = V2State()
     with prepared_source(source.path, source.name) as prepared:
+        # Adapt the source's leases, and keep authentication enabled if the cluster has it, before packing the data.
         leases = old_leases(context, cluster, source, is_deferred=True)
         added = () if leases is None else leases.apply(prepared)
         v2 = v2 if leases is None else leases.apply_v2(v2)

@@ -83,9 +83,11 @@ def clean(context: Context) -> None:
 
 
 def _clean(context: Context, interrupted: Journal | None) -> None:
+    """List the leftovers, and after a confirmation remove those that are older than --older-than."""
     repairs, now = state_dir(os.environ, "repairs"), datetime.now(UTC)
     age = context.flags.text("older-than")
     keep = timedelta(seconds=0 if age == "0s" else parse_duration(age))
+    # The hosts are locked under this name. An interrupted operation already holds locks, so its name is used.
     owner = Owner.unique() if interrupted is None else Owner.of(interrupted)
     leftovers = _find_all_leftovers(context, repairs, owner, locked_hosts(interrupted) if interrupted else [])
     old = [leftover for leftover in leftovers if now - leftover.at >= keep]

@@ -39,6 +39,7 @@ from balsad.balsadm.survey.table.situation import Question, Situation, Situation
 from balsad.balsadm.texts import Note
 
 _MAY_HIDE_FAULTS: Final = ("hosts", "hashes", "journals", "removal", "callers")
+"""The sources of facts that the conclusion names if they could not be read."""
 
 
 def run(context: Context) -> None:
@@ -56,6 +57,7 @@ def run(context: Context) -> None:
 
 
 def _parse_answers(context: Context) -> Answers:
+    """Return what --gone, --address and --from say in advance to the questions of `recover`. Raises Problem."""
     addresses = {}
     for entry in context.flags.texts("address"):
         name, equals, destination = entry.partition("=")
@@ -66,6 +68,11 @@ def _parse_answers(context: Context) -> Answers:
 
 
 class _Terminal:
+    """Implements `recovery.Dialog`: `Recovery` calls its public methods to show each survey and to ask questions.
+
+    A `report` is the result of one survey, and a `situation` is what the survey concludes, with its repair or question.
+    """
+
     def __init__(self, context: Context) -> None:
         self.context, self.output = context, context.output
         self._began = time.time()
@@ -75,6 +82,7 @@ class _Terminal:
         self.is_interactive = sys.stdin.isatty() and self.output.format != "json" and not context.flags.on("yes")
 
     def describe(self, report: Examination, situation: Situation) -> None:
+        """Print what a survey has found wrong, before a repair or a question."""
         if report.facts.refused_access is not None:  # any other finding would be a symptom
             ATTENDANCE.note_refusals()
             return
@@ -96,25 +104,30 @@ class _Terminal:
         ATTENDANCE.note_refusals()
 
     def announce(self, situation: Situation, action: Operate) -> None:
+        """Print the heading of the repair that runs next."""
         self.output.withdraw(action.line)
         command, is_dry_run = self.output.advice(action.line), self.context.flags.on("dry-run")
         self.output.show(self._report.repair(situation, action, command, is_dry_run=is_dry_run))
 
     def announce_start(self, situation: Situation) -> None:
+        """Say that stopped members are started next."""
         self.output.show(
             Report(plan=[Note("recover.starts-again" if situation.id is SituationId.FAILED else "recover.starts", {})])
         )
 
     def agrees(self, situation: Situation) -> bool:
+        """Show the repair that the situation offers, and ask whether to run it."""
         self.output.show_choices(self._report.choices(situation)[:1])
         return self._is_yes("question.agree")
 
     def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
+        """Ask the situation's question. Returns the extended answers, or another command that the operator chose."""
         names = situation.members
         if situation.question is Question.HISTORY:
             return self._choose_history(report, situation, answers)
         if situation.question is Question.SOURCE:
             return replace(answers, source=self._read("question.copy" if situation.copies else "question.source"))
+        # The members are lost for good. Ask for a replacement host, unless a blank one is already at the address.
         if situation.question is Question.LOST and self._is_yes("question.lost", members=", ".join(names)):
             absent = [item.name for item in report.facts.members if item.host.access is not HostAccess.BLANK]
             hosts = self._read_addresses("question.replacement", [name for name in names if name in absent])
@@ -129,10 +142,14 @@ class _Terminal:
         return {name: found[name] for name in situation.members} if self.agrees(situation) else {}
 
     def _choose_history(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
-        """There is no default. The name of a member or a copy is accepted as well, and means `--from NAME`."""
+        """Ask which copy of the data to keep, until the reply is a choice or empty.
+
+        There is no default. The name of a member or a copy is accepted as well, and means `--from NAME`.
+        """
         menu = self._report.menu(situation)
         self.output.show_choices(menu)
         self._offered = situation
+        # `sources` maps each `--from` command to its copy's name, and `commands` each valid reply to its command.
         names = [*(copy.name for copy in situation.copies), *(member.name for member in report.facts.members)]
         sources = {recover_with("--from", name): name for name in names}
         commands = {name: command for command, name in sources.items()}
@@ -146,6 +163,7 @@ class _Terminal:
         return answers
 
     def run(self, chosen: ChosenContext) -> None:
+        """Run the other command that the operator has chosen from the menu."""
         with chosen.running():
             resolve_name(chosen.command.run)(chosen)
 
@@ -161,6 +179,10 @@ class _Terminal:
         return sys.stdin.readline().strip()
 
     def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
+        """End a run that only the operator can continue: print and record the commands to choose from.
+
+        `has_failed` means that the situation's repair was already tried.
+        """
         if situation != self._offered:
             self.output.show(self._report.hand_over(report.facts, situation, has_failed=has_failed))
         if situation.id is SituationId.NOT_FOUND and (command := interrupted_creation()) is not None:
@@ -177,6 +199,7 @@ class _Terminal:
         self.output.record_next(list(filter(None, commands)))
 
     def conclude(self, report: Examination, *, has_changed: bool) -> None:
+        """End a run in which no further repair applies: print the cluster's state and what remains to do."""
         facts = report.facts
         unverified = [member.name for member in facts.unverified_members]
         if unverified:

@@ -30,6 +30,7 @@ from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, 
 from balsad.balsadm.texts import Note, Texts
 
 _WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE)
+"""No finding describes these situations, so the heading of the plan gives the reason for the repair."""
 
 
 class RecoverReport:
@@ -52,6 +53,7 @@ class RecoverReport:
             headline = fault_headline(self._texts, state, situation.id)
         copies = self._new_copies(facts, situation.copies)
         has_changed = headline != self._headline or bool(copies)
+        # The headline is shown first, and again only if the state has changed and no repair follows.
         is_news = self._headline is None or (situation.action is None and has_changed)
         if is_news:
             self._headline = headline
@@ -73,6 +75,7 @@ class RecoverReport:
         return new
 
     def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
+        """Return the explanations from the members' logs that have not been shown yet."""
         diagnoses = [item for item in facts.diagnoses if _should_show(item, situation, has_failed=has_failed)]
         # Neither a log line that a fault quotes nor a command that the report advises anyway is repeated.
         known = {*quoted_lines(self._faults.values()), situation.command, persisting(facts, situation).command}
@@ -85,6 +88,7 @@ class RecoverReport:
         return list(map(Detail, new)) if names_setting else new
 
     def _new_copies(self, facts: Facts, choices: Sequence[DataCopy]) -> list[Item]:
+        """Return the description of the copies, or nothing if it equals the previous one."""
         earlier, self._copies = self._copies, describe_copies(facts.copies, choices)
         return [] if self._copies == earlier else self._copies
 

@@ -46,6 +46,7 @@ from balsad.server.storage.datadir import DataDir
 
 _DESTINATIONS = ("to-dir", "to-file", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
+"""Flags that a restore of the whole cluster rejects, each with the destination that it needs."""
 _IGNORED_FLAGS = {
     "to-dir": ("restore-leases", "delete-new", "only", "gone", "ca-key"),
     "to-file": ("restore-leases", "delete-new", "name", "members", "only", "gone", "ca-key"),
@@ -53,6 +54,7 @@ _IGNORED_FLAGS = {
     "merge": ("name", "members", "only", "gone", "ca-key"),
     "print": ("delete-new", "name", "ca-key"),
 }
+"""By destination: the flags that have no effect there."""
 
 
 def run(context: Context) -> None:
@@ -127,6 +129,7 @@ def _read_source(context: Context) -> tuple[str, str]:
 
 
 def _report_v2_keys(context: Context, source: OpenedSource) -> None:
+    """Report that the source has v2 keys, which this destination does not get."""
     if source.read_v2().saved:
         context.output.find("v2-stored-only", about=source.name)
 
@@ -194,6 +197,7 @@ def _to_file(context: Context, source: OpenedSource) -> None:
 
 
 def _prefix(context: Context, source: OpenedSource) -> None:
+    """Roll the keys below --prefix back to the source, in the running cluster."""
     require_one_cluster(context)
     prefix, deletes = bytes_of(context.flags.text("prefix")), context.flags.on("delete-new")
     with closing(source.open_state()) as old:

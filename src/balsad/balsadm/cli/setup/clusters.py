@@ -64,6 +64,7 @@ def add(context: Context) -> None:
     cluster_file.add(path, name, settings, make_default=is_default)
     known = cluster_file.KnownCluster(name=name, path=path, settings=settings)
     context.session.connection = replace(connection, cluster=known)
+    # The cluster has responded if a member supplied the list, or if the discovery of its pods found its ID.
     is_up = bool(membership.responder_id) or ("id" in settings and "kubernetes" in settings)
     if is_up:
         with suppress(Problem):
@@ -89,7 +90,10 @@ def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], 
 
 
 def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tuple[dict[str, Any], Membership]:
-    """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members."""
+    """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members.
+
+    With `may_be_down`, the members of a cluster that does not respond are looked for on its hosts.
+    """
     if context.given("kubernetes"):
         command = balsadm("cluster add", name or "NAME", *context.given(*KUBERNETES_FLAGS))
         raise Problem("pods-not-added", code=USAGE, command=command)
@@ -114,6 +118,7 @@ def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tu
 
 
 def _find_on_hosts(context: Context) -> Membership:
+    """Return the named members that the hosts show, for a cluster that does not respond."""
     depth = Depth.ALL_HOSTS
     with visiting_hosts(depth):
         found = find_members(context, depth)
@@ -166,6 +171,7 @@ def _choose_connection(context: Context, name: str) -> Connection:
 
 
 def _with_password(connection: Connection) -> Connection:
+    """Add the password from ETCDCTL_PASSWORD if the connection has a user without one."""
     if not connection.user or ":" in connection.user or connection.password:
         return connection
     return connection.of_user(connection.user, os.environ.get("ETCDCTL_PASSWORD", ""))
