@@ -104,6 +104,7 @@ class BlockingClient:
             self._watch = previous
 
     def announce_wait(self, what: str, seconds: float, *, member: str = "") -> None:
+        """Show the operator what is being waited for, and for how long at most."""
         if self.output is not None:
             awaited = self.output.text(wait_text_id(what), member=member)
             self.output.status("wait.notice", awaited=awaited, seconds=int(seconds))

@@ -195,6 +195,7 @@ async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
         # The list came from a member that may have missed a membership change. Ask a healthy one as well.
         serving = healthy[0]
         current = await call_endpoint(client, serving.endpoint, lambda single: _list_members(single, timeout_s))
+        # The healthy one may have lost its data and started alone. It then counts as failed, and the first list stays.
         if len(current.members) == 1 and _is_emptied_founder(serving.status, _status_of_lister(listed, members)):
             probe = Probe(member_id=serving.member.ID, contact=Contact.FAILED)
             _record(serving, Probed(probe, serving.endpoint, error="it has started another cluster with its old IDs"))
@@ -389,6 +390,7 @@ async def without_foreign_endpoints(
         except RequestError as error:
             return _NEEDS_LOGIN if isinstance(error, UserEmptyError) else _NO_RESPONSE
 
+    # No ID is recorded: adopt `others_id` if all endpoints are silent, or else follow the majority of them.
     if not cluster_id and needs_one_cluster:
         if others_id and other_urls and not any(await run_concurrently(client, map(id_at, endpoints))):
             cluster_id = others_id
@@ -399,6 +401,7 @@ async def without_foreign_endpoints(
     ids = await run_concurrently(client, map(id_at, endpoints))
     not_foreign = (_NO_RESPONSE, _NEEDS_LOGIN, cluster_id)
     usable_urls = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in not_foreign]
+    # No endpoint can be this cluster's. Try the members' recorded addresses; `ids` is replaced if one is found.
     if cluster_id not in ids and _NEEDS_LOGIN not in ids:
         others = zip(other_urls, await run_concurrently(client, map(id_at, other_urls)), strict=True)
         if responding := [url for url, id in others if id == cluster_id]:

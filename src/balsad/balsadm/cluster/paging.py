@@ -128,6 +128,7 @@ class PrefixScan:
             )
             if self.revision == 0:
                 self.revision = page.header.revision
+            # At the end of a part, continue in the enclosing one. Otherwise continue after the page's last key.
             if not page.more:
                 self._start = self._ends.pop()
             else:

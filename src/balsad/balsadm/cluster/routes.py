@@ -63,7 +63,9 @@ class _Selection:
         self.direct: set[tuple[str, int]] = set()
         """Endpoints from the operator that are no pods, such as a load balancer."""
         self.opened: list[StatefulSet] = []
+        """All StatefulSets that were opened, so that each is reused, and `close` can clean up after it."""
         self.silent: SilentAddresses | None = None
+        """The addresses that have not responded; None unless `wait_only_once` was called."""
         self.logins: LoginHistory | None = None
 
 
@@ -184,7 +186,7 @@ def etcdctl(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments
 
 
 def connect(host: str, port: int, timeout_s: float) -> socket.socket:
-    """Raises OSError."""
+    """Open a blocking socket to a member, by its route. Raises OSError."""
     if not isinstance(route := _route(host, port), str):
         if _selection.silent is not None:
             _selection.silent.require_not_silent(*route)
@@ -256,7 +258,10 @@ def _route(host: str, port: int) -> _Route:
 
 
 def _route_in_thread(host: str, port: int) -> Future[_Route]:
-    """Not an executor: the command must be able to end while kubectl waits for a lost node."""
+    """Find a route in a daemon thread.
+
+    An executor would not do: the command must be able to end while kubectl waits for a lost node.
+    """
     from concurrent.futures import Future
 
     future: Future[_Route] = Future()
@@ -272,6 +277,8 @@ def _route_in_thread(host: str, port: int) -> Future[_Route]:
 
 
 class _WrappedLoop:
+    """Stands in for a client's event loop. Subclasses replace how it connects; all other calls are passed on."""
+
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
 
@@ -279,6 +286,7 @@ class _WrappedLoop:
         return getattr(self._loop, name)
 
     def _make_wire(self, factory: Callable[[], Any]) -> Any:
+        """Create the client's protocol object (its *wire*), and bind its connection to the real loop."""
         wire = factory()
         wire.connection.loop = self._loop  # asyncio accepts a reply only if it names the task's own loop
         return wire
@@ -297,6 +305,7 @@ class _ImpatientLoop(_WrappedLoop):
 
         protocol, has_failed = factory(), threading.Event()
         if isinstance(protocol, Wire):  # the test of a port has a short timeout of its own
+            # Another connection to this address is slow. Await that result instead of starting a second wait.
             while self._silent.is_watched(host, port):
                 self._silent.require_not_silent(host, port)
                 await sleep(self._loop, _POLL_S)
@@ -313,9 +322,11 @@ class _RoutedLoop(_WrappedLoop):
     """An event loop whose TCP connections lead to pods, containers or tunnels."""
 
     async def getaddrinfo(self, host: str, port: int, /, *, type: int = 0) -> list[Any]:
+        """Return the name unresolved: it may be valid only at the far end of the route."""
         return [(socket.AF_INET, type, 0, "", (host, port))]
 
     async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
+        """Find the route in a thread, because that may block, and connect to it."""
         from balsad.client.loops import sleep
 
         make_wire = partial(self._make_wire, factory)

@@ -53,12 +53,14 @@ class ClusterSession:
         self.complete: Callable[[Connection], Connection] = lambda connection: connection
         """Adds what the members' own settings say. Hosts are known only to higher layers, which set it."""
         self.before_connecting: Callable[[], None] = lambda: None
+        """A hook that is called before `client` is created."""
         self.setback: Setback | None = None
         """Set if the last probe has found the cluster behind a state in which it was seen."""
         self._flags = flags
         self.console = console
         self._command = command
         self._login_failure: Problem | None = None
+        """Why the login failed, if the session continues anonymously. It is reported once a request needs a user."""
 
     @cached_property
     def cluster_file(self) -> ClusterFile:
@@ -117,6 +119,7 @@ class ClusterSession:
                 raise
             self.call(client.close())
             client = make_client(self.connection.of_user("", ""), self.loop, self.console)
+            # The new client is anonymous. A command that needs no login continues with it.
             failure = self._explain_failed_login(client, problem)
             if self.needs_login or isinstance(failure, LoginSlow):
                 self.call(client.close())
@@ -268,6 +271,7 @@ class ClusterSession:
         missing = [member for member in last_recorded if peer_urls.isdisjoint(member.peer_urls)]
         missing_addresses = {address_of(url) for member in missing for url in member.client_urls}
         endpoints = self.connection.cluster.endpoints if self.connection.cluster else ()
+        # With a recorded ID, the caller has matched it. Otherwise no configured endpoint may be a missing member's.
         return bool(self.recorded_id) or missing_addresses.isdisjoint(address_of(url) for url in endpoints)
 
     def check_cluster(self, found: str = "") -> None:
@@ -282,7 +286,7 @@ class ClusterSession:
             )
 
     def problem_of(self, error: Exception) -> Problem:
-        """One of FAILURES as a Problem."""
+        """Convert one of FAILURES into a Problem."""
         if isinstance(error, UserEmptyError) and self._login_failure is not None:
             return self._login_failure  # the members do not respond to anonymous clients
         if isinstance(error, RequestError):

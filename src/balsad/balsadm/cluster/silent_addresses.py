@@ -48,12 +48,16 @@ class NoResponseError(TimeoutError):
 
 @dataclass(slots=True)
 class _Watch:
+    """One open question to an address: when it began, and whether the TCP connection was accepted."""
+
     since: float
     is_accepted: bool = False
     lacks_quorum: bool = False
 
 
 class SilentAddresses:
+    """The watched addresses of one command. routes.py consults it before each direct connection."""
+
     def __init__(self) -> None:
         self.expects_lost_hosts = False
         """Whether the operator has declared hosts lost. One attempt to connect is then enough."""
@@ -73,7 +77,7 @@ class SilentAddresses:
         return watch is not None and not watch.is_accepted and time.monotonic() - watch.since > limit_s
 
     def require_not_silent(self, host: str, port: int) -> None:
-        """Raises OSError."""
+        """Raise OSError if the address accepts no connection, or NoResponseError if it responds to no request."""
         if self.is_unreachable(host, port):
             raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
         watch = self._find(host, port)
@@ -81,7 +85,7 @@ class SilentAddresses:
             raise NoResponseError
 
     def watch_if_slow(self, host: str, port: int, has_reacted: Callable[[], bool]) -> None:
-        """Call it when an attempt to connect begins."""
+        """Start watching the address unless the caller's new connection `has_reacted` within _SLOW_S."""
         arguments = (host, port), _Watch(time.monotonic()), has_reacted
         threading.Thread(target=self._watch, args=arguments, name="silence", daemon=True).start()
 
@@ -99,6 +103,10 @@ class SilentAddresses:
         return self._watches.get((str(address), port))
 
     def _watch(self, address: tuple[str, int], watch: _Watch, has_reacted: Callable[[], bool]) -> None:
+        """In a thread: if the caller's connection is slow, keep a request open until the server reacts.
+
+        The address is in `_watches` for that time. Only one thread watches each address.
+        """
         time.sleep(_SLOW_S)
         if has_reacted() or self._watches.setdefault(address, watch) is not watch:
             return
@@ -111,6 +119,7 @@ class SilentAddresses:
         del self._watches[address]
 
     def _ask_peers(self, watch: _Watch) -> None:
+        """If the watched address is a member's, ask the peer ports whether a quorum is impossible."""
         if any(self._find(*address) is watch for address in self.client_addresses):
             watch.lacks_quorum = is_quorum_impossible(self.voters, expects_lost_hosts=self.expects_lost_hosts)
 
@@ -127,6 +136,7 @@ class SilentAddresses:
         return None
 
     def _await_reaction(self, connection: socket.socket) -> None:
+        """Send a request, and block until the server responds or closes, or the command ends."""
         # A host that reboots meanwhile resets the connection only when it gets a packet.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)

@@ -214,10 +214,12 @@ def _classify_member(probe: Probe, cluster: Progress | None, alarms: frozenset[t
         return Health.LAGGING
     if probe.is_learner:
         return Health.HEALTHY
+    # A voter that names a leader has failed the read. It is slow if it has entries to apply or is heard.
     return Health.LAGGING if own.applied < own.committed or probe.is_heard else Health.PARTITIONED
 
 
 def _classify_unconnected(probe: Probe, cluster: Progress | None) -> Health:
+    """Return the verdict on a member whose client URL failed, using what the others report about it."""
     is_leader = cluster is not None and cluster.leader_id == probe.member_id
     if probe.contact is Contact.NO_URL:
         return Health.UNREACHABLE if is_leader else Health.UNSTARTED
@@ -238,6 +240,8 @@ def _needed_for_quorum(voters: Sequence[Probe], members: Mapping[int, Health]) -
     """Voters that seem to be down, although the quorum that served a read must include some of them.
 
     This is the view through a load balancer or a forwarded port.
+
+    Returns their member IDs.
     """
     working = (Health.HEALTHY, Health.LAGGING, Health.CORRUPT, Health.TLS_REJECTED, Health.ACCESS_DENIED)
     if sum(members[probe.member_id] in working for probe in voters) >= quorum_of(len(voters)):
@@ -247,6 +251,7 @@ def _needed_for_quorum(voters: Sequence[Probe], members: Mapping[int, Health]) -
 
 
 def _state(voters: Sequence[Health], everyone: Sequence[Health], *, has_quorum: bool, has_alarm: bool) -> ClusterState:
+    """Return the verdict on the cluster from those on its `voters`, and on `everyone`, which includes learners."""
     quorum = quorum_of(len(voters))
     if not has_quorum:
         may_serve = sum(health in _UNVERIFIED for health in voters) >= quorum
