@@ -1,4 +1,8 @@
-"""The commands that check health."""
+"""The commands that check health.
+
+Each `Subcommand` has its usage, the `MODULE:FUNCTION` below `cli` that runs it, its flags, and the shape of its JSON
+result. declaration.py describes the other arguments, and shapes.py the notation of `result`.
+"""
 
 from __future__ import annotations
 
