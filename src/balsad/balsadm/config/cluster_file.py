@@ -183,6 +183,7 @@ def is_valid_backup_table(table: object) -> bool:
 
 
 def _entry(table: Any, name: str) -> Any:
+    """Return the declaration of a key within a table of keys.py. All keys of a `Named` table share one."""
     return table.value if isinstance(table, Named) else table[name]
 
 
@@ -201,6 +202,7 @@ def _is_of_kind(value: Any, kind: Kind) -> bool:
 
 
 def _unknown_key(name: str, known: Mapping[str, Any], path: str, keys: tuple[str, ...]) -> Problem:
+    """Return the problem for an unknown key: the tables where it belongs, or else the nearest valid name."""
     key = ".".join((*keys, name))
     tables = list(_tables_with(name, FILE, ""))
     if tables and f"{name}s" not in known:  # `endpoint` is valid elsewhere, but is more likely meant as `endpoints`.
@@ -220,7 +222,10 @@ def _tables_with(name: str, table: Any, header: str) -> Iterator[str]:
 
 
 def without_secrets(value: Any, expected: Any = CLUSTER) -> Any:
-    """A cluster's settings with secret values masked."""
+    """A cluster's settings with secret values masked.
+
+    `expected` is the entry of keys.py for `value`. A secret list is a command, whose program stays visible.
+    """
     if not isinstance(expected, Key):
         return {name: without_secrets(item, _entry(expected, name)) for name, item in value.items()}
     if expected.is_secret:
@@ -292,7 +297,10 @@ def note_backup(path: str, name: str, settings: Mapping[str, Any]) -> None:
 
 
 def replace_values(path: str, changed: Mapping[str, str], cluster: str | None = None) -> None:
-    """Replace the ID or endpoints of a cluster, or of all clusters if none is named. Raises Problem."""
+    """Replace the ID or endpoints of a cluster, or of all clusters if none is named. Raises Problem.
+
+    `changed` maps each old value to its new one.
+    """
     with _edit(path) as document:
         for name, table in document.get("clusters", {}).items():
             if cluster not in (None, name):

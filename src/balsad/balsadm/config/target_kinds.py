@@ -88,6 +88,7 @@ class TargetKind:
     """For a target that is reached by ssh: the setting without which the user's agent may be needed."""
 
     def named(self, *values: Value) -> list[Setting]:
+        """Return the settings that hold one of these kinds of value."""
         return [setting for setting in self.settings if setting.value in values]
 
     @property
@@ -96,10 +97,11 @@ class TargetKind:
         return [setting for setting in self.settings if setting.variables and setting.value is not Value.ADDRESS]
 
     def credentials_from_environment(self, store: Mapping[str, Any]) -> list[Setting]:
-        """Those that a target with these settings takes from there."""
+        """Return the credentials that a target takes from the environment: none if its settings select a login."""
         return [] if any(store.get(login[0]) for login in self.logins) else self.credentials
 
     def address_from_environment(self, store: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
+        """Return by name the address settings that `store` lacks and the environment supplies."""
         missing = (setting for setting in self.named(Value.ADDRESS) if not store.get(setting.name))
         return {setting.name: value for setting in missing if (value := setting.from_environment(environ))}
 

@@ -130,6 +130,7 @@ class _Scanner:
                 yield self._pair(scope)
 
     def _pair(self, scope: KeyPath) -> _Entry:
+        """Consume one `key = value`, including the pairs of an inline table."""
         start = self._tokens[self._index].start()
         path = scope + _parse_key(self._text[start : self._skip_to("=")])
         self._index += 1
@@ -154,6 +155,7 @@ class _Scanner:
 
 
 def _parse_key(text: str) -> KeyPath:
+    """Split a dotted key into its parts, by letting tomllib parse it as nested tables."""
     path: list[str] = []
     table = tomllib.loads(f"{text} = {{}}")
     while table:
@@ -174,6 +176,7 @@ class _Document:
         self._entries = list(_Scanner(text).entries())
 
     def with_value(self, path: KeyPath, value: Any) -> str:
+        """Set a key: replace its value, or else add it to its inline table or as new lines."""
         enclosing = self._enclosing_pair(path)
         siblings = enclosing.pairs if enclosing else self._entries
         for entry in siblings:
@@ -246,6 +249,7 @@ class _Document:
         return position
 
     def _insert(self, position: int, lines: str, *, is_separated: bool = False) -> str:
+        """Insert whole lines. With `is_separated`, a blank line precedes them."""
         before = self._text[:position]
         if is_separated and before and not before.endswith(("\n\n", "\n\r\n")):
             lines = "\n" + lines
