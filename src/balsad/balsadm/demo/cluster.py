@@ -79,6 +79,7 @@ class DemoCluster:
         return {member: port.number for member, port in ports.items()}
 
     def _start(self, *arguments: str, output: IO[bytes] | int | None) -> subprocess.Popen[bytes]:
+        """Start balsadm with these arguments for the demo's cluster. It is killed when the demo ends."""
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
         process = subprocess.Popen(
             [*_BALSADM, *arguments],
@@ -101,6 +102,7 @@ class DemoCluster:
             return False
 
     def _wait(self, condition: Callable[[], bool], process: str) -> None:
+        """Poll until `condition` holds. After the time limit, raise Problem with the end of the log of `process`."""
         deadline = time.monotonic() + _START_TIMEOUT_S
         while True:
             time.sleep(0.5)
@@ -136,6 +138,7 @@ def demo_cluster(language: str) -> Iterator[DemoCluster]:
 
 
 def write_forever(client: Client) -> None:
+    """Generate the demo's load: one write each second, and repeated listings of the reports if there are any."""
     for number in count(1):
         due = time.monotonic() + _WRITE_INTERVAL_S
         with suppress(RequestError):  # Writes are expected to fail while a scenario lasts.
@@ -156,6 +159,7 @@ def _kill_group(process: subprocess.Popen[bytes]) -> None:
 
 
 def _clear(directory: DemoDirectory) -> None:
+    """Kill the members, and remove everything in the directory except its lock."""
     for member in MEMBERS:
         directory.kill(member)
     for path in directory.path.iterdir():
