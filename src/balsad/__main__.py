@@ -34,6 +34,7 @@ def main(argv: list[str] | None = None) -> int:
         return 1
     take_signals_as_go()
     tidied = tidy_variables(os.environ, "ETCD_")
+    # These two subcommands end the process themselves.
     if arguments[1:2] == ["gateway"]:
         from balsad.ctl import etcd_gateway
 
@@ -74,6 +75,10 @@ def _print(out: str, error: str) -> None:
 
 
 def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
+    """Check the configuration, and run a member or a v2 proxy until it ends. Returns the exit code.
+
+    `problem` is the error in the flags or the log settings; it is empty if there was none.
+    """
     _log_notes(loaded.notes)
     _log.info("Running: ", extra={"args": arguments})
     config = loaded.config
@@ -105,12 +110,14 @@ def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
 
 
 def _in_words(problem: StartError | OSError) -> str:
+    """Format an error for the log. A system error reads as in Go: `PATH: reason`, in lower case."""
     if isinstance(problem, OSError) and problem.strerror:
         return f"{problem.filename}: {problem.strerror.lower()}" if problem.filename else problem.strerror.lower()
     return str(problem)
 
 
 def _serve(config: ServerConfig, *, is_proxy: bool) -> int:
+    """Prepare the process, then run the member or the v2 proxy. Returns the exit code."""
     # An interrupt before the start just ends the process.
     end_by_interrupt()
     # Imports make no garbage, so the collector would only take time.
