@@ -446,3 +446,12 @@ def test_clusters_that_share_a_target_are_isolated(etcd: Member, target: Directo
     with pytest.raises(Problem) as caught:
         catalog.select(ClusterIdentity())
     assert (caught.value.id, caught.value.facts["known"]) == ("several-clusters", "3, prod, stage")
+
+
+def test_the_contents_count_each_key_once_if_their_depths_differ(target: DirectoryTarget, tmp_path: Path) -> None:
+    with Member() as member:
+        for key in ("/a/b/c", "/a/x", "top"):
+            member.put(key, "v")
+        outcome = back_up([member.endpoint], target, tmp_path / "spool")
+
+    assert outcome.verdict.contents == {"/a/b/": 1, "/a/": 1, "": 1}

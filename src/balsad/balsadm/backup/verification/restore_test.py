@@ -276,7 +276,7 @@ async def _contents(client: Client, total: int) -> dict[str, int]:
     from balsad.client import prefix_end
 
     counts: dict[str, int] = {}
-    # Each pass reads the next key, counts all keys with its prefix, and continues after that prefix.
+    # Each pass reads the next key, counts the keys from there to the end of its prefix, and continues after them.
     key = _EVERYTHING
     for _ in range(PREFIXES_MAX):
         first = await client.kv.get(key, _EVERYTHING, limit=1, keys_only=True)
@@ -284,7 +284,7 @@ async def _contents(client: Client, total: int) -> dict[str, int]:
             return counts
         prefix = parent_prefix(first.kvs[0].key)
         key = prefix_end(prefix) if prefix else first.kvs[0].key + b"\0"
-        count = (await client.kv.get(prefix, prefix=True, count_only=True)).count if prefix else 1
+        count = (await client.kv.get(first.kvs[0].key, key, count_only=True)).count if prefix else 1
         name = prefix.decode(errors="backslashreplace")
         counts[name] = counts.get(name, 0) + count
         if key == _EVERYTHING:
