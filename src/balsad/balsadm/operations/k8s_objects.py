@@ -1,4 +1,9 @@
-"""Plans and writes of `k8s delete`: which objects are deleted, and which only lose their finalizers."""
+"""Plans and writes of `k8s delete`: which objects are deleted, and which only lose their finalizers.
+
+A *parent* is a namespace or a CustomResourceDefinition (a *definition*): its deletion takes other objects with it. A
+*foreign* finalizer is one that Kubernetes does not remove by itself, so it blocks a deletion for as long as its
+controller is gone.
+"""
 
 from __future__ import annotations
 
@@ -90,6 +95,11 @@ def load_pages(session: ClusterSession, state: State, *groups: Sequence[bytes]) 
 
 
 def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: bool) -> ObjectCensus:
+    """Read the chosen objects, and count what the command would do to them.
+
+    With `finalizers_only`, it changes only the objects with foreign finalizers, and deletes only those of them that
+    wait for nothing else. Otherwise it deletes all.
+    """
     survey = ObjectCensus()
     for page in load_pages(session, chosen.state, [obj.key for obj in chosen.all]):
         for kv in page:
@@ -103,7 +113,7 @@ def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: boo
 
 
 def find_parent_kind(kind: str) -> ParentKind | None:
-    """`kind` is any name that kubectl accepts."""
+    """Return the parent kind with this name, in any spelling that kubectl accepts; None for other kinds."""
     return next((parent for parent, name in _KIND_NAMES.items() if is_kind(kind, name, parent)), None)
 
 
@@ -114,19 +124,20 @@ def write_objects(
 
     A status update does not count: Kubernetes keeps rewriting the status of a stuck namespace.
     """
-    seen = {kv.key: kv for kv in kvs}
-    left, changed = list(kvs), set[bytes]()
+    originals = {kv.key: kv for kv in kvs}
+    pending, changed = list(kvs), set[bytes]()
+    # Each write is guarded by its mod revision. A failed one is repeated if only the status has changed.
     for _ in range(_TRIES):
-        steps = [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left]
+        steps = [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in pending]
         conflicts = session.call(KeyWriter(session.client).write_singly(steps))
         if not conflicts:
             return changed
         state = session.call(LiveState.at(session.client, conflicts[0]))
         now = session.call(state.load(conflicts))
-        left = [kv for kv in now.values() if _is_same_but_status(seen[kv.key], kv)]
+        pending = [kv for kv in now.values() if _is_same_but_status(originals[kv.key], kv)]
         # A missing object was deleted by Kubernetes.
-        changed |= now.keys() - {kv.key for kv in left}
-    return changed | {kv.key for kv in left}
+        changed |= now.keys() - {kv.key for kv in pending}
+    return changed | {kv.key for kv in pending}
 
 
 def _is_same_but_status(old: KeyValue, new: KeyValue) -> bool:

@@ -1,6 +1,9 @@
 """The keys that a merge chooses, and its marker in the cluster. old_keys.py checks and writes them.
 
 A key that has been merged is no longer a difference, so the same command completes the work.
+
+The *copy* is the db file whose keys are merged. As in history/comparing, `ours` is the cluster and `theirs` is the
+copy. The *common revision* is the last one that both share. `Selection` in old_keys.py describes the public methods.
 """
 
 from __future__ import annotations
@@ -64,17 +67,20 @@ class Merge(PagedSelection):
         if comparison.common is None:
             raise Problem("merge-unrelated", code=REFUSED, name=name, command=way_out).suggest(way_out)
         super().__init__(source, prefix, ObjectLayout.of(theirs))
-        own = [key for key in comparison.theirs.own if key.startswith(prefix)]
-        self._log = DeletionLog(session.client, (key for key in own if key not in ours.entries), comparison.common)
+        copy_only_writes = [key for key in comparison.theirs.own if key.startswith(prefix)]
+        self._log = DeletionLog(
+            session.client, (key for key in copy_only_writes if key not in ours.entries), comparison.common
+        )
         session.call(self._log.catch_up())
         session.call(copy.keys(prefix))  # one pass over the file serves all pages
-        terminating = self._terminating(own)
+        terminating = self._terminating(copy_only_writes)
         self.plan = plan_merge(
             ours, theirs, comparison, prefix=prefix, deleted_since=self._log.deleted, terminating=terminating
         )
         self._marker: int | None = None
 
     def _terminating(self, keys: Iterable[bytes]) -> set[bytes]:
+        """Return those of the keys whose Kubernetes objects are being deleted in the copy."""
         objects = [key for key in keys if self.layout.directory(key) is not None]
         found: set[bytes] = set()
         for page in load_pages(self._session, self.old, objects):
@@ -97,6 +103,7 @@ class Merge(PagedSelection):
 
     async def _against_cluster(self, page: Sequence[KeyValue]) -> list[Difference]:
         """Pair the copy's keys with the cluster's, at the compared revisions: a later write must fail its guard."""
+        # A guard is the mod revision that the key must still have in the cluster, or 0 if it must be absent.
         guards = self.plan.guards
         present = {kv.key: KeyValue(key=kv.key) for kv in page if guards[kv.key]}
         if present:
@@ -114,7 +121,11 @@ class Merge(PagedSelection):
             await self._session.client.lease.revoke(self._marker, timeout=CALL_S, retry=True)
 
     async def _grant_marker(self) -> int | None:
-        """Record the merge in the cluster, if it can reproduce an entry. Returns the lease to revoke afterwards."""
+        """Grant the lease that marks an unfinished merge, and return its ID if this merge must revoke it.
+
+        It is needed only if the copy is ahead of the cluster: a merged key can then get the very revision that it has
+        in the copy (merge_marker.py).
+        """
         planned_at = self.comparison.ours.revision
         if not self.plan.guards or self.copy_keys.revision <= planned_at:
             return None

@@ -95,10 +95,12 @@ class PagedSelection(Selection):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteOptions:
     without_lease: bool = False
+    """Whether keys that had a lease are written without one."""
     restores_leases: bool = False
     """Whether keys are taken from their present holders, and return to earlier ones whose leases exist."""
     is_dry_run: bool = False
     txn_ops: int = TXN_OPS
+    """The maximum number of writes in one transaction."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,9 +126,14 @@ class UndoRange:
 
 
 class OldKeys:
-    """One plan, which is written at most once: `keys = await OldKeys.plan(...)`, and then `await keys.write()`."""
+    """One plan, which is written at most once: `keys = await OldKeys.plan(...)`, and then `await keys.write()`.
+
+    A *step* is one guarded `KeyWrite`. The steps of an ordinary selection are held in `_held_steps`. For a
+    `PagedSelection`, only `_sizes` is kept, and `_load` makes the steps again for each page.
+    """
 
     objects: ObjectPlan
+    """Which Kubernetes objects are written, and which are left out. `plan` sets it."""
 
     def __init__(self, client: Client, selection: Selection, options: WriteOptions, quota: QuotaCheck) -> None:
         self.missing: list[bytes] = []
@@ -173,6 +180,7 @@ class OldKeys:
         return keys
 
     async def _plan(self) -> None:
+        """Fill the lists of keys, drop the objects that Kubernetes' rules leave out, and collect the warnings."""
         client, selection = self._client, self._selection
         if isinstance(selection, PagedSelection):
             layout = selection.layout
@@ -214,6 +222,7 @@ class OldKeys:
         return self._possible_locks(self.leases.unnoticed)
 
     async def _planned_pages(self) -> AsyncIterator[Sequence[KeyWrite]]:
+        """Yield all steps in pages. For a paged selection, this also fills the lists of keys and `_sizes`."""
         if not isinstance(self._selection, PagedSelection):
             yield list(self._held_steps.values())
             return
@@ -223,6 +232,7 @@ class OldKeys:
             yield steps
 
     async def _writes_of(self, changes: AsyncIterable[Difference]) -> Plan:
+        """Turn differences into steps, without the keys that the lease check leaves out."""
         permitted = self.leases.permitted(changes)
         return await plan_rollback(permitted, without_lease=self._options.without_lease, leases=self.leases.live)
 
@@ -287,6 +297,10 @@ class OldKeys:
         self._writer.is_stopping = True
 
     async def write(self) -> None:
+        """Write the plain keys and then the objects, delete objects last, and check that the written objects stay.
+
+        A key that a client has changed since the plan is skipped, and is added to `outcome.changed`.
+        """
         if not self.count:
             return
         writer, selection = self._writer, self._selection
@@ -311,6 +325,7 @@ class OldKeys:
 
     async def _write_plain(self, keys: Sequence[bytes]) -> None:
         steps = await self._load(keys)
+        # A paged selection is read again, and drops the keys that must no longer be written.
         if len(steps) < len(keys):
             self.outcome.changed += set(keys).difference(step.key for step in steps)
         for batch in batches(steps, self._options.txn_ops):
@@ -318,6 +333,7 @@ class OldKeys:
             self.outcome.changed += await self._writer.write(batch)
 
     async def _load(self, keys: Sequence[bytes]) -> list[KeyWrite]:
+        """Return the steps for these keys: from memory, or for a paged selection by reading them again."""
         if isinstance(self._selection, PagedSelection):
             return (await self._writes_of(self._selection.read_again(keys))).steps
         return [self._held_steps[key] for key in keys]
@@ -357,6 +373,7 @@ class OldKeys:
         name, is_prefix = common_start(keys), len(keys) > 1
         if is_prefix:
             name = max(_whole_characters(name), self._selection.prefix, key=len)
+        # These writes have got no response, so their revisions are unknown.
         if outcome.unconfirmed:
             return UndoRange(name=name, is_prefix=is_prefix, before=self._revision_before, until=None, is_exact=False)
         first, last = min(outcome.revisions), max(outcome.revisions)

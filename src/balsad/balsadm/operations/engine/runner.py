@@ -104,7 +104,7 @@ class Runner:
     observe_s: float | None
     """None without --observe: a resumed operation then keeps its own period."""
     report_member: Callable[[MemberHost], JournalFacts] | None = None
-    """See `Runtime`."""
+    """Prints why a member has not come back. The steps receive it as `Runtime.report_member`."""
     host_surveys: HostSurveys | None = None
     """Of the diagnosis that has chosen the operation. The first plan uses them; the second reads the hosts again."""
 
@@ -261,6 +261,7 @@ class Runner:
         return [self._describe(step) for step in operation.steps() if step.is_listed and step.id not in done]
 
     def _confirm_remaining(self, operation: Operation[Any]) -> None:
+        """Ask whether to run the remaining steps, and refuse if another operation has run meanwhile."""
         journal = operation.journal
         try:
             self.confirm(self._remaining_steps(operation))
@@ -292,11 +293,13 @@ class Runner:
         return commands
 
     def observation_s(self, journal: Journal) -> float:
+        """Return the observation period: that of --observe, else the one in the journal, else the default."""
         if self.observe_s is not None:
             return self.observe_s
         return float(journal.facts.get(_OBSERVE_S, TIMING.observe_s))
 
     def _claim(self, journal: Journal) -> TargetClaim:
+        """Create the operation's lock in the backup target. That of a superseded operation counts as its own."""
         owners = [Owner.of(known) for known in (journal, journal.supersedes) if known is not None]
         return self.make_claim(str(journal.facts.get("kind")), owners)
 
@@ -353,6 +356,7 @@ class Runner:
                 return
             progress.begin(1 + sum(earlier.id in listed for earlier in steps[: number - 1]), self._describe(step))
             cluster_lock.require_held()
+            # A member that an interrupted run of this step has already stopped needs no gate.
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 _keep_contact(operation.cluster, pass_gate(step.disrupts), step.disrupts)
             operation.cluster.disconnect()
@@ -388,6 +392,7 @@ class Runner:
             self._finish(operation, baseline)
 
     def _finish(self, operation: Operation[Any], baseline: Baseline) -> None:
+        """Record the cluster, verify the result and end the journal. A failed verification ends it too."""
         outcome, output = operation.outcome(), self.output
         output.result.update(outcome.result)
         output.report(*outcome.findings)
@@ -509,7 +514,7 @@ def _summary(operation: Operation[Any], output: Reporter) -> object:
 
 
 def kind_of(journal: Journal) -> type[Operation[Any]]:
-    """Raises UnreadablePlanError."""
+    """Return the `Operation` subclass that has written this journal. Raises UnreadablePlanError."""
     if (name := operation_kinds().get(journal.facts.get("kind", ""))) is None:
         raise UnreadablePlanError(journal)
     kind: type[Operation[Any]] = resolve_name(name)
@@ -550,7 +555,7 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 @contextmanager
 def _explaining_failure(operation: Operation[Any]) -> Iterator[None]:
-    """Explain each member that the operation starts and that is not healthy."""
+    """If the block fails because members have not come back, show why each of those is unhealthy."""
     try:
         yield
     except Problem as problem:

@@ -73,6 +73,7 @@ def require_leader_revision(cluster: ClusterClient, member_id: int, name: str) -
 def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
     """Compare the keys of these members with the leader's, all at the same time. Raises Problem if they differ."""
 
+    # `read` returns one digest for each member, the leader's first. None makes `until` try again.
     def compare(read: Callable[[list[MemberStatus], int], _Digests | None]) -> _Compared | None:
         leader = cluster.leader()
         compared = [leader, *members]
@@ -90,6 +91,7 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
     try:
         comparison = cluster.until("hash", partial(compare, partial(_comparable_hashes, cluster)), _QUIET_S)
     except Problem:
+        # The hashes have not become comparable in time, so all keys are read from each member.
         comparison = cluster.until("keys", partial(compare, keys))
     if comparison.differing:
         name = comparison.differing[0]
@@ -131,12 +133,16 @@ def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], p
 
 
 class _Digests(NamedTuple):
+    """Hashes or digests of the members' keys, all at the same revision."""
+
     values: Sequence[int | str]
     """One for each member."""
     revision: int
 
 
 class _Compared(NamedTuple):
+    """The names of the members whose keys differ from those of `leader` at `revision`."""
+
     differing: list[str]
     leader: str
     revision: int
@@ -170,7 +176,10 @@ def _hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: i
 
 
 async def read_digest(client: Client, revision: int, advance: Advance = int) -> str:
-    """A hash of all keys with their values, revisions and leases. Raises CompactedError."""
+    """Return a hash of all keys with their values, revisions and leases. Raises CompactedError.
+
+    `advance` receives the number of bytes in each page. Its default, `int`, does nothing.
+    """
     total = 0
     async for page in PrefixScan(
         client, b"", LONG_S, revision=revision, serializable=True, page_keys_max=_PAGE_KEYS_MAX, page_bytes=_PAGE_BYTES

@@ -68,15 +68,17 @@ class Removal:
 
     @property
     def places(self) -> dict[str, str]:
+        """The values for the plan's sentence about the removal."""
         return {"member_id": f"{self.member_id:x}", "address": ", ".join(map(hostname_of, self.peer_urls[:1])) or "-"}
 
     def fits(self, member_id: int, peer_urls: set[str]) -> bool:
+        """Whether a listed member is the planned one: it has the ID and, if any are known, one of the peer URLs."""
         return member_id == self.member_id and (not self.peer_urls or not peer_urls.isdisjoint(self.peer_urls))
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """`do` returns the updated plan, or None."""
+    """One idempotent action of an operation. `do` performs it, and returns the updated plan or None."""
 
     id: str
     do: Callable[[], object]
@@ -128,6 +130,7 @@ class Runtime:
     session: ClusterSession
     output: Reporter
     claim: GuardedClaim
+    """The operation's lock in the backup target (lock.py). A step calls its `restarting` before it stops a member."""
     baseline: Baseline
     pass_gate: Callable[[Disruption], list[MemberStatus]]
     """For a step that disrupts several members in turn. A refusal ends the operation."""
@@ -187,13 +190,16 @@ class Operation(ABC, Generic[P]):
         """The goal for a journal that has a plan but no `goal`."""
 
     @abstractmethod
-    def intent(self) -> Intent: ...
+    def intent(self) -> Intent:
+        """Declare which hosts and members change, so that the runner can lock them and verify the result."""
 
     @abstractmethod
-    def steps(self) -> list[Step]: ...
+    def steps(self) -> list[Step]:
+        """Return all steps in their order, including those that are already done."""
 
     @abstractmethod
-    def outcome(self) -> Outcome: ...
+    def outcome(self) -> Outcome:
+        """Describe the result. The runner calls it after the last step, and before the verification."""
 
     def displacement(self) -> Displacement | None:
         """The data that the remaining steps move aside."""

@@ -51,6 +51,7 @@ def verify(
     baseline: Baseline,
     require_goal: Callable[[FinalState], None],
 ) -> None:
+    """Run the checks that the module lists. `intent` has the planned changes, and `baseline` the state before them."""
     with cluster.reconnected() as fresh:
         if intent.is_verified_on_hosts:
             require_goal(FinalState(session=session, output=output, cluster=fresh, members=[], baseline=baseline))
@@ -74,7 +75,7 @@ def verify(
 def verify_unchanged(
     session: ClusterSession, cluster: ClusterClient, output: Reporter, require_goal: Callable[[FinalState], None]
 ) -> None:
-    """For a planner that has found nothing to do."""
+    """Check only the goal, for an operation whose planner has found nothing to do."""
     with cluster.reconnected() as fresh:
         with suppress(RequestError):  # the goal decides whether it needs a response
             fresh.run(log_in(fresh.client))
@@ -109,6 +110,7 @@ def _require_free_disk(host: MemberHost) -> None:
 
 
 def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
+    """Require the member list of the baseline, without the removed members and with those that have joined."""
     if not baseline.members and not intent.is_new_cluster:
         return  # the cluster was down, and the operation changes no membership
     kept = [member for member in baseline.members if int(member.id, 16) not in intent.removed]
@@ -118,11 +120,13 @@ def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: 
 
 
 def _describe(members: Iterable[KnownMember]) -> str:
+    """Format the members' peer URLs and roles, so that equal member lists yield equal texts."""
     learners = {"+".join(sorted(member.peer_urls)): member.is_learner for member in members}
     return ", ".join(f"{urls} (learner)" if learners[urls] else urls for urls in sorted(learners))
 
 
 def _require_health(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
+    """Require health of the members that were started or were healthy before, and of all if there is no quorum."""
     started = set() if intent.is_manual else intent.started
     if missing := started - {member.name for member in members}:
         raise Problem("member-unhealthy-after", member=min(missing), state=Health.UNSTARTED.value)
@@ -144,6 +148,7 @@ def require_silent(cluster: ClusterClient, left_behind: Sequence[KnownMember]) -
 
 
 def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> None:
+    """Require that no alarm is active and that a write commits."""
     alarms = {alarm for _, alarm in cluster_health(members).alarms}
     if "CORRUPT" in alarms:
         raise Problem("alarm-remains")

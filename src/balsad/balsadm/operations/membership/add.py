@@ -83,7 +83,9 @@ from balsad.errors import MemberNotLearnerError
 class AddRequest:
     name: str
     ssh: str
+    """The ssh destination of the new host; empty for this machine."""
     address: str
+    """The IP address or name for the new member's peer URL."""
     ca_keys: Sequence[KeyFile]
     timeout_s: float
 
@@ -102,7 +104,7 @@ class AddPlan:
 def plan_add(
     session: ClusterSession, output: Reporter, cluster: ClusterClient, journal: Journal, request: AddRequest
 ) -> AddPlan:
-    """Changes nothing. Raises Problem."""
+    """Check the cluster and the new host, and plan the installation. Changes nothing. Raises Problem."""
     members = session.probe()
     if any(member.name == request.name for member in members):
         raise Problem("member-exists", code=REFUSED, name=request.name).suggest(balsadm("status"))
@@ -143,7 +145,11 @@ def plan_add(
 
 
 def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], stamp: str) -> str:
-    """Clears what remains of a member that was removed while its host was unreachable. Empty for any other server."""
+    """Return a command that clears what remains of a member that was removed while its host was unreachable.
+
+    The command stops the server if it runs, and otherwise moves its data aside. It is empty for any other server: one
+    with another name or service, or whose `initial-cluster` has no member of this cluster.
+    """
     host, server = occupied.host, occupied.server
     if server is None or server.name != host.name or not installer_of(host).is_service_of(server):
         return ""
@@ -183,6 +189,7 @@ def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
 
 
 def _report_kubeadm_steps(output: Reporter, member: Installation, request: AddRequest) -> None:
+    """Show the steps by which the operator adds the member with kubeadm, because balsadm refuses to."""
     hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
     is_stacked = supervisor_of(member.host).runs_control_plane()
     names = ("node", "certs", "token", "join") if is_stacked else ("config", "copy", "add", "manifest", "promote")
@@ -214,6 +221,8 @@ class AddGoal(Goal[AddPlan]):
 
 
 class AddMember(MembershipChange[AddPlan]):
+    """The operation. `Operation` in engine/steps.py describes the public methods, which the runner calls."""
+
     KIND = "member-add"
     PLAN = AddPlan
     GOAL = AddGoal
@@ -264,6 +273,7 @@ class AddMember(MembershipChange[AddPlan]):
         return Outcome(result=result | {"voters": plan.voters}, sentences=(done, tolerance_note(plan.voters)))
 
     def _install(self) -> None:
+        """Install the member. A failure ends the operation, unless the host is only unreachable."""
         try:
             if self.plan.installation.has_failed_start:
                 self.runtime.data_gate.set_aside_failed_start(self.plan.installation.host)
@@ -280,6 +290,7 @@ class AddMember(MembershipChange[AddPlan]):
         return next((member for member in self.listed() if peer_urls & set(member.peerURLs)), None)
 
     def _add_learner(self) -> AddPlan:
+        """Add the learner unless an interrupted run has done so, and return the plan with its ID."""
         cluster, host = self.cluster, self.plan.installation.host
         self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s + 300)
 
@@ -293,6 +304,7 @@ class AddMember(MembershipChange[AddPlan]):
             return replace(self.plan, member_id=cluster.until("member add", attempt).ID)
 
     def _start(self) -> None:
+        """Start the learner, and wait until it has caught up. Some releases need a restart for that, or for logins."""
         with self._removing_learner_on_failure():
             self._require_listed()
             self.runtime.claim.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
@@ -339,6 +351,7 @@ class AddMember(MembershipChange[AddPlan]):
             raise Problem("learner-timeout", code=FAILED, seconds=int(plan.timeout_s), **facts) from problem
 
     def _promote(self) -> None:
+        """Check the learner while it can still be removed safely, and then make it a voter."""
         cluster = self.cluster
 
         def attempt() -> bool:
@@ -398,8 +411,10 @@ class AddMember(MembershipChange[AddPlan]):
             raise self.fail(problem) from None
 
     def _verify(self) -> None:
+        """Record the voter in the cluster file, wait until it is healthy, and defragment it if it is at its quota."""
         installation = self.plan.installation
         host = installation.host
+        # The member becomes an endpoint only if the file names its model, and not just a load balancer.
         new = host.client_urls[:1] if self.is_listed_endpoint(installation.model.client_urls) else ()
         self.update_cluster_file(host.name, (), new, cluster_file_keys(host))
         self.journal.discard(program.ARCHIVE)

@@ -104,11 +104,14 @@ def readdressed(
 
     URLs on the old peer address move to the new one. On a new host, every other URL of the old host moves to the
     new host's address in the same network, or else to the peer address.
+
+    `values` are its settings by flag name, and `machine` is the host on which it will run.
     """
     old_urls, address = split_urls(values.get(PEER_URLS, "")), host_of(peer_urls[0])
     old_hosts = {host_of(url) for url in old_urls}
     old_hosts |= {ip for host in old_hosts for ip in _resolve(machine, host)}
 
+    # `host` is the new peer address: as an IP address for listen URLs, and as given for advertised ones.
     def moved_url(url: str, host: str) -> str:
         if host_of(url) in old_hosts:
             return with_host(url, host)
@@ -161,6 +164,7 @@ def other_hosts(machine: Machine, urls: Sequence[str], peer_urls: Sequence[str])
 
 
 def listen_urls(values: Mapping[str, str | None]) -> list[str]:
+    """Return all URLs at which a member with these settings listens."""
     return [url for name in _LISTEN_URLS for url in split_urls(values.get(name) or "")]
 
 

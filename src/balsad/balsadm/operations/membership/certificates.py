@@ -72,7 +72,7 @@ def issue(order: CertificateOrder, stamp: str) -> None:
         remove_names=order.remove_names,
     )
     machine = Machine(order.ssh, "-")
-    # The file may also hold the key.
+    # The file may also hold the key. This sed script retains all of it but the old certificates.
     retain = f"{pem.SED_RANGE}d" if existing_chain(machine, order.path) or order.path == order.key_path else ""
     write_file(machine, order.path, pem.encode([certificate, *chain]), stamp, retain=retain)
 
@@ -96,7 +96,11 @@ def existing_chain(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:
 def order_for_addresses(
     inventory: Inventory, urls: Mapping[str, NewUrls], peers: Sequence[str], ca_keys: Sequence[KeyFile]
 ) -> list[CertificateOrder]:
-    """Reissue those certificates of the members in `urls` that lack a new address. Old names are kept."""
+    """Plan new certificates for those of the members in `urls` that lack a new address. Old names are kept.
+
+    `peers` are the cluster's peer URLs. A certificate with which a member dials them also gets the source addresses of
+    those connections.
+    """
     orders = []
     for file in inventory.files:
         uses = [use for use in file.uses if use.member in urls and use.role in (Role.SERVER, *_DIALING)]
@@ -122,6 +126,7 @@ def order_for_addresses(
 
 
 def _is_auto_tls(file: CertificateFile) -> bool:
+    """Whether etcd has generated the certificate itself, for --auto-tls or --peer-auto-tls."""
     return os.path.dirname(file.path).endswith(("/fixtures/client", "/fixtures/peer"))
 
 

@@ -67,7 +67,10 @@ class CreatePlan:
     new_cluster_id: str = ""
     """Known once the members serve."""
     restricts_peers: bool = False
-    """False in the journals of earlier releases, whose installed members have other common names."""
+    """Whether the peer port accepts only MEMBER_COMMON_NAME.
+
+    It is False in the journals of earlier releases, whose installed members have other common names.
+    """
 
     @property
     def pki_directory(self) -> str:
@@ -86,6 +89,7 @@ class CreatePlan:
         return settings
 
     def connection(self, *, has_certificates: bool) -> Connection:
+        """Return the connection to the new cluster. Without `has_certificates`, it names no TLS files."""
         settings = self.settings
         cluster = config.KnownCluster(name=self.name, path=self.cluster_file, settings=settings)
         files: dict[str, Any] = {name: settings[name] for name in ("cacert", "cert", "key") if has_certificates}
@@ -176,6 +180,8 @@ class CreateGoal(Goal[CreatePlan]):
 
 
 class CreateCluster(Operation[CreatePlan]):
+    """The operation. `Operation` in engine/steps.py describes the public methods, which the runner calls."""
+
     KIND = "cluster-create"
     PLAN = CreatePlan
     GOAL = CreateGoal
@@ -189,11 +195,13 @@ class CreateCluster(Operation[CreatePlan]):
 
     @contextmanager
     def running(self) -> Iterator[None]:
+        """Connect to the new cluster if a resumed run skips the step that would do so."""
         if "create-start" in self.journal.done:
             self._connect()
         yield
 
     def _connect(self) -> None:
+        """Replace the client by one with the certificates that this operation has created."""
         cluster, session = self.cluster, self.runtime.session
         session.connection = self.plan.connection(has_certificates=True)
         cluster.run(cluster.client.close())
@@ -257,6 +265,7 @@ class CreateCluster(Operation[CreatePlan]):
             config.add(plan.cluster_file, plan.name, plan.settings, make_default=not known.default)
 
     def _install(self, host: MemberHost) -> None:
+        """Put the program, certificates, settings and unit on one host, and enable the unit without starting it."""
         plan, stamp, machine = self.plan, self.journal.stamp, machine_of(host)
         ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
         program.install_program(host, self.journal)
@@ -303,6 +312,7 @@ class CreateCluster(Operation[CreatePlan]):
         return settings
 
     def _start(self) -> CreatePlan:
+        """Start all members, wait until they are healthy, and record the cluster's ID."""
         plan, cluster = self.plan, self.cluster
         on_all(plan.hosts, lambda host: supervisor_of(host).start())
         self._connect()

@@ -40,16 +40,19 @@ from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 
 _BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
+"""The settings that found a cluster. The copy of the model's settings omits them."""
 _OWN_FILES: Final = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
 _OWN_PATHS: Final = (*_OWN_FILES, "peer-client-cert-file", "peer-client-key-file", "data-dir", "wal-dir")
+"""The settings whose paths may contain the model's name, which is replaced by the new member's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstallPlan:
     host: MemberHost
     model: MemberHost
+    """The existing member whose program, settings and certificates are copied."""
     settings: Mapping[str, str | None]
-    """The settings that differ from the model's."""
+    """The settings that differ from the model's. None removes a setting."""
     copies_program: bool = False
     ca_files: Mapping[str, str]
     """PEM by path."""
@@ -100,7 +103,10 @@ def require_unshared(host: MemberHost, paths: Sequence[str]) -> None:
 def plan_installation(
     new: NewMember, model: MemberHost, inventory: Inventory, ca_keys: Sequence[KeyFile], journal: Journal
 ) -> InstallPlan:
-    """Changes nothing on any host. With `has_failed_start`, the operation must stop that unit and move its files."""
+    """Check the new host, and plan what it gets from `model`. Changes nothing on any host.
+
+    If the plan `has_failed_start`, the operation must stop that unit and move its files.
+    """
     if model.name in inventory.failures:
         raise inventory.failures[model.name]
     settings, machine = _model_settings(model), new.machine
@@ -208,14 +214,17 @@ def _find_failed_start(host: MemberHost) -> list[EtcdServer]:
 
 
 def require_vacant(host: MemberHost, ignored: Sequence[EtcdServer] = ()) -> None:
-    """Refuse a host without systemd, and one where the new member would displace another server or its data."""
+    """Refuse a host without systemd, and one where the new member would displace another server or its data.
+
+    `ignored` is the result of `_find_failed_start`. That unit and its files are no obstacle.
+    """
     machine, survey = machine_of(host), survey_host(host)
     installer = installer_of(host)
     installer.require_usable(survey)
     ports = {urlsplit(url).port for url in (*host.peer_urls, *host.client_urls)}
     ignored_places = [(server.data_dir.rstrip("/"), server.wal_dir) for server in ignored]
     is_blank = (host.data_dir, host.wal_dir) in ignored_places or read_positions([host])[0].is_leftover
-    paths = [] if is_blank else [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
+    must_be_empty = [] if is_blank else [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
     for server in survey.servers:
         if ignored and installer.is_service_of(server):
             continue
@@ -224,8 +233,8 @@ def require_vacant(host: MemberHost, ignored: Sequence[EtcdServer] = ()) -> None
         if server.pid and (is_replaced or has_port):
             raise HostOccupied("host-has-server", host, server, name=server.name, source=server.source)
         if is_replaced and server.data_dir:
-            paths.append(f"{server.data_dir}/member")
-    if occupied := nonempty_directories(machine, paths):
+            must_be_empty.append(f"{server.data_dir}/member")
+    if occupied := nonempty_directories(machine, must_be_empty):
         owner = next((server for server in survey.servers if server.data_dir.rstrip("/") == host.data_dir), None)
         raise HostOccupied("host-has-data", host, owner, path=occupied[0])
 
@@ -289,8 +298,10 @@ def _plan_certificates(
     """Order a certificate like each of the model's, with the new member's names, unless the host has a usable one."""
     peers = [url for name, urls in new.cluster.items() if name != new.name for url in urls]
     # A certificate that all members share has all their addresses.
-    others = {addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)}
-    others |= set(addresses.source_addresses(machine_of(model), new.peer_urls))
+    foreign_addresses = {
+        addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)
+    }
+    foreign_addresses |= set(addresses.source_addresses(machine_of(model), new.peer_urls))
     # Names that the members require of a certificate must stay as they are.
     pinned = {name for key, value in values.items() if "-cert-allowed-" in key for name in value.split(",")}
     for file in inventory.files:
@@ -303,9 +314,12 @@ def _plan_certificates(
         if certificates.is_usable(inventory, file, key, path, needed):
             continue
         key.public_key()  # reports a missing openssl
+        # The model's own names are replaced by the new member's. The other members' addresses are dropped.
         renamed = {name: names.name(name) for name in (*pem.names(leaf), pem.common_name(leaf)) if name not in pinned}
         of_model = {name for name, new_name in renamed.items() if new_name != name}
-        removed = [name for name in pem.names(leaf) if name in of_model or (name in renamed and name in others)]
+        removed = [
+            name for name in pem.names(leaf) if name in of_model or (name in renamed and name in foreign_addresses)
+        ]
         added = [*needed, *(renamed[name] for name in removed if name in of_model)]
         if needed and Role.PEER_CLIENT in file.roles:
             added += addresses.source_addresses(machine_of(host), peers)
@@ -369,6 +383,9 @@ def install(installation: InstallPlan, journal: Journal) -> None:
 
 
 def _copy_settings_file(installation: InstallPlan, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
+    """Write one settings file with the model's mode. It belongs to the member's user or group if the model's is not
+    root's.
+    """
     host, installer = installation.host, installer_of(installation.host)
     # The edit may have added a file that the model lacks.
     mode, user, group = file_access(machine_of(installation.model), path) if path in settings.files else (0o644, 0, 0)

@@ -82,7 +82,7 @@ class MovePlan:
 def plan_move(
     session: ClusterSession, output: Reporter, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
 ) -> MovePlan:
-    """Changes nothing. Raises Problem."""
+    """Plan the settings and certificates that give the member `name` this address. Changes nothing. Raises Problem."""
     members = probe_after_election(session)
     member = select_member(members, name)
     others = [other for other in members if other is not member]
@@ -110,6 +110,7 @@ def plan_move(
     change = MemberChange(host=host, files=settings.edit(changes), timeout_s=timeout_s)
     rest = on_all(others, lambda other: inspect_member(session, _known(other)))
     reachable = [other.host for other in rest if other.server is not None]
+    # The new peer URL must be tried from another member's host. This raises the reason why none is usable.
     if rest and not reachable:
         rest[0].require_control(Task.MOVE_MEMBER)
     peers = [url for other in others for url in other.member.peerURLs]
@@ -185,6 +186,8 @@ class MoveGoal(Goal[MovePlan]):
 
 
 class MoveMember(MembershipChange[MovePlan]):
+    """The operation. `Operation` in engine/steps.py describes the public methods, which the runner calls."""
+
     KIND = "member-move"
     PLAN = MovePlan
     GOAL = MoveGoal
@@ -237,6 +240,9 @@ class MoveMember(MembershipChange[MovePlan]):
         save_snapshot(self.cluster, self.cluster.leader(), self.journal.path(BACKUP))
 
     def _restart(self) -> None:
+        """Restart the member with the new URLs and check them. A failure restores the old settings and ends the
+        operation.
+        """
         plan = self.plan
         if not self.journal.facts.get(_RESTARTED):
             self._prepare_restart()
@@ -253,11 +259,13 @@ class MoveMember(MembershipChange[MovePlan]):
             raise self.fail(problem) from None
 
     def _prepare_restart(self) -> None:
+        """Announce the restart, and move the leadership away. A cluster of one or two loses its quorum meanwhile."""
         change, is_outage = self.plan.change, len(self.runtime.baseline.members) < 3
         self.runtime.claim.restarting(change.host.name, duration_s=2 * change.timeout_s + 300, outage=is_outage)
         transfer_leadership(self.cluster, change.host.name)
 
     def _await_reachable(self) -> None:
+        """Wait until the witness can connect to the new peer URL, and still can after _SETTLE_S without a restart."""
         plan, url = self.plan, self.plan.peer_urls[0]
         source = plan.witness or plan.change.host
 
@@ -297,6 +305,7 @@ class MoveMember(MembershipChange[MovePlan]):
         return any(response.responder_id == f"{self.plan.member_id:x}" for response in responses)
 
     def _update(self) -> None:
+        """Write the new peer URLs to the member list, and the new addresses to the cluster file."""
         plan, cluster, host = self.plan, self.cluster, self.plan.change.host
         cluster.until(
             "member update",

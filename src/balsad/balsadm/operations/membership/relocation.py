@@ -57,9 +57,14 @@ from balsad.balsadm.output.reporter import Reporter
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relocation:
+    """The planned changes of the hosts. It is a part of a rebuild's plan."""
+
     installations: tuple[InstallPlan, ...] = ()
+    """For the hosts without any settings."""
     orders: tuple[CertificateOrder, ...] = ()
+    """The certificates that are reissued for new addresses."""
     changes: tuple[MemberChange, ...] = ()
+    """The edits of settings that have another name or other URLs."""
     former: tuple[KnownMember, ...] = ()
     """The members with the client URLs that they had, so that the cluster file's endpoints can follow."""
     unedited: tuple[str, ...] = ()
@@ -95,6 +100,7 @@ class Relocation:
 
 
 def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | None:
+    """Return a finding if a running member has other peer URLs than planned, or if no host can connect to it."""
     url = host.peer_urls[0]
     finding = Finding(id="address-not-applied", severity="error", about=host.name, remedy="", facts={"url": url})
     try:
@@ -119,7 +125,10 @@ def plan_relocation(
     wanted: Sequence[str],
     find_host: Callable[[KnownMember], MemberHost],
 ) -> tuple[list[MemberHost], Relocation]:
-    """The hosts of `members`, and what those named in `wanted` need to serve at their peer URLs. Changes nothing."""
+    """The hosts of `members`, and what those named in `wanted` need to serve at their peer URLs. Changes nothing.
+
+    `wanted` are the members of the new cluster. The other members are only stopped.
+    """
     inspected = on_all(members, lambda member: _inspect(session, member, find_host))
     installed = [member for member in inspected if member.server is not None]
     cluster = {member.name: member.peer_urls for member in members if member.name in wanted}
@@ -128,9 +137,10 @@ def plan_relocation(
         if member.problem is not None and (model is None or member.name not in wanted):
             raise member.problem
     inventory = take_inventory(installed, session.connection)
-    hosts, urls, installations, changes = [], {}, [], []
+    hosts, new_urls, installations, changes = [], {}, [], []
     for member in inspected:
         host = member.host
+        # Here, `problem` means that the host has no server, so it gets an installation.
         if model is not None and member.name in wanted and member.problem:
             program_dir = session.connection.host_settings(host.name).get("program-dir", "")
             new = NewMember(
@@ -139,17 +149,17 @@ def plan_relocation(
             installations.append(plan_installation(new, _as_configured(model), inventory, ca_keys, journal))
             host = installations[-1].host
         elif member.name in wanted:
-            change, urls[member.name] = _plan_settings(output, member, cluster)
+            change, new_urls[member.name] = _plan_settings(output, member, cluster)
             changes += [change] if change.files else []
         hosts.append(host)
     require_separate([host for host in hosts if host.name in wanted])
-    require_startable(inventory, urls)
+    require_startable(inventory, new_urls)
     if changes or installations:
-        for host in (host for host in hosts if host.name in urls):
+        for host in (host for host in hosts if host.name in new_urls):
             check_installed_program(output, host)
-    for name in inventory.failures.keys() & urls.keys():
+    for name in inventory.failures.keys() & new_urls.keys():
         output.find("address-unchecked", about=name, url=cluster[name][0])
-    orders = order_for_addresses(inventory, urls, [url for own in cluster.values() for url in own], ca_keys)
+    orders = order_for_addresses(inventory, new_urls, [url for own in cluster.values() for url in own], ca_keys)
     for installation in installations:
         report_installation(output, installation)
     report_diffs(output, changes)
@@ -158,7 +168,7 @@ def plan_relocation(
         orders=tuple(orders),
         changes=tuple(changes),
         former=_former_members(session, installed, cluster),
-        unedited=tuple(name for name in urls if all(name != change.host.name for change in changes)),
+        unedited=tuple(name for name in new_urls if all(name != change.host.name for change in changes)),
     )
 
 
@@ -211,6 +221,7 @@ def _plan_settings(
     if server is None:
         output.find("address-unchecked", about=host.name, url=host.peer_urls[0])
         return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=())
+    # `host` has the wanted name and peer URLs. `server` has those with which the member would start now.
     is_renamed = server.name != host.name
     if is_renamed and server.name in cluster:
         raise Problem("url-of-another", code=REFUSED, member=host.name, url=host.peer_urls[0], other=server.name)
@@ -236,6 +247,7 @@ def _plan_settings(
         if member.installer.reverts_settings:
             output.find("installer-reverts", about=host.name, installer=member.installer.value)
         return MemberChange(host=host, files=settings.edit(changes)), NewUrls(peer=host.peer_urls, client=client_urls)
+    # The member has other peer URLs, and balsadm cannot edit its settings.
     urls = {"url": host.peer_urls[0], "old": server.peer_urls[0]}
     if supervisor_of(host).is_next_start(server) and not member.installer.owns_files:
         raise Problem("address-outdated", code=REFUSED, member=host.name, source=server.source, **urls)

@@ -51,12 +51,16 @@ class RemovePlan:
     host: MemberHost | None
     """None if the host is lost, or the member has never started."""
     endpoints: tuple[str, ...]
+    """Those of the remaining members, through which the steps work."""
     voters: int
     """After the removal."""
 
 
 def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone: bool) -> RemovePlan | None:
-    """None if it has left already. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
+    """Plan the removal; None if the member has left already. Raises Problem.
+
+    With `is_gone`, the member's host is lost and is not contacted.
+    """
     members = gate.probe_after_election(session)
     if _has_left(session, members, name):
         return None
@@ -92,6 +96,7 @@ def _refuse_forgotten(session: ClusterSession, output: Reporter, member: MemberS
     for copy in facts.copies:
         if copy.needs_decision and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
+    # A record with client URLs shows that it did start once, so its files may have writes that were not examined.
     recorded = (known for record in session.recorded for known in record.members if known.client_urls)
     if name := next((known.name for known in recorded if known.id == f"{member.member.ID:x}"), ""):
         output.add_cost(Note("loss.unexamined", {"members": name}))
@@ -115,6 +120,7 @@ def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: st
 def _find_host(
     session: ClusterSession, output: Reporter, member: MemberStatus, others: Sequence[MemberStatus]
 ) -> MemberHost:
+    """Return the member's host, and warn if its installer needs further action. Raises Problem."""
     inspected = inspect_member(
         session,
         KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs)),
@@ -177,6 +183,7 @@ class RemoveMember(MembershipChange[RemovePlan]):
 
     @property
     def _aside(self) -> str:
+        """The path to which the member's data is moved; empty without a host."""
         return "" if self.plan.host is None else HostWork(self.plan.host, self.journal.stamp).old_data_dir
 
     def steps(self) -> list[Step]:
@@ -218,4 +225,5 @@ class RemoveMember(MembershipChange[RemovePlan]):
         self.update_cluster_file(plan.member, plan.client_urls, (), None)
 
     def _verify(self) -> None:
+        """Require that the remaining members have a leader."""
         self.cluster.leader()

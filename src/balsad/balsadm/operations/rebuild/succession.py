@@ -89,6 +89,8 @@ def earlier_rebuilds(output: Reporter, hosts: Sequence[MemberHost]) -> EarlierRe
     revisions, may_lack_one = [0], False
     cluster_ids: set[str] = set()
     for host, records in zip(hosts, on_all(hosts, read), strict=True):
+        # A host shows a rebuild by its plan, or else by the revision in its data's record. Without either, an
+        # unreadable host or one that was retired for an unknown reason may hide one.
         if isinstance(records, Problem):
             reason = output.text.reason(records.id, records.facts)
             output.add_note("rebuild.database-unread", member=host.name, reason=reason)

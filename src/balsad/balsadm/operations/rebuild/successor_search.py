@@ -69,29 +69,32 @@ class _Search:
         self._reports: list[ServerReport] = []
 
     def run(self) -> Successor | None:
+        """Ask ever more distant places, and return the first successor; None if the known cluster has a leader."""
         at_known = self._ask([*self._session.connection.endpoints, *self._endpoints, *self._session.other_urls])
-        own = [report for report in at_known if _id_of(report) == self._known_id]
-        if any(report.leader_id for report in own):
+        of_known = [report for report in at_known if _id_of(report) == self._known_id]
+        if any(report.leader_id for report in of_known):
             return None
         servers = _local_servers()
-        local = [read_local_records(server.data_dir) for server in servers]
-        if successor := self._proven(at_known, local):
+        local_records = [read_local_records(server.data_dir) for server in servers]
+        if successor := self._proven(at_known, local_records):
             return successor
         # IDs are derived from peer URLs, so unrelated clusters on loopback addresses can have the same.
         if self._members and not any(is_host_specific(url) for member in self._members for url in member.peer_urls):
             return None
 
-        records = [record for record in (host.rebuild for host in local) if record and self._is_heir(record)]
+        # Next, ask this machine's servers, and the members that the rebuild records on this machine name.
+        records = [record for record in (host.rebuild for host in local_records) if record and self._is_heir(record)]
         urls = [url for server in servers for url in server.endpoints if is_host_specific(url)]
         urls += [url for record in records for member in record.members for url in self._likely_urls(member)]
         nearby = self._ask(urls)
-        if successor := self._proven(nearby, local):
+        if successor := self._proven(nearby, local_records):
             return successor
-        if not own and (successor := self._moved(nearby)):
+        if not of_known and (successor := self._moved(nearby)):
             return successor
-        if len(own) <= 1 and (successor := self._proven(self._ask(self._urls_in_target()), local)):
+        # Last, ask the addresses in the backup target.
+        if len(of_known) <= 1 and (successor := self._proven(self._ask(self._urls_in_target()), local_records)):
             return successor  # a member that was switched off during the rebuild still has the old ID
-        return None if self._reports else self._stopped(local)
+        return None if self._reports else self._stopped(local_records)
 
     def _ask(self, urls: Iterable[str]) -> list[ServerReport]:
         """Ask the servers at the URLs that were not asked yet, and return the reports of those that respond."""
@@ -177,6 +180,7 @@ class _Search:
             new = next((member for member in members if old is not None and member.name == old.name), None)
             if old is None or new is None or url in serving:
                 endpoints.append(url)
+            # The member is listed, so its client URLs are known. One that still waits to join has no ID.
             elif new.id:
                 endpoints.append(url if url in new.client_urls else member_urls(new.client_urls)[0])
             elif host_of(url) in map(host_of, old.peer_urls):  # only its planned peer URL is known

@@ -38,6 +38,7 @@ _IDENTITY = ("name", "data-dir", "wal-dir", "force-new-cluster", "config-file")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartPlan:
     changes: tuple[MemberChange, ...]
+    """The running members, which restart one at a time, with the leader last."""
     revived: tuple[MemberChange, ...] = ()
     """Members that are out of service. They come first, and need no gate."""
     cures: str = ""
@@ -56,6 +57,8 @@ def plan_restart(
     """Plan a restart of the named members, or of all. Changes nothing. Raises Problem.
 
     `next_version` receives a member and its version, and returns the version to expect after the restart.
+
+    `settings` maps flag names to new values. None removes a setting.
     """
     _require_changeable(settings)
     members = cluster.probe_if_up()
@@ -155,6 +158,8 @@ class RestartGoal(Goal[RestartPlan]):
 
 
 class RollingRestart(RollingOperation[RestartPlan]):
+    """The operation. `RollingOperation` in engine/rolling.py provides its steps."""
+
     KIND = "restart"
     PLAN = RestartPlan
     GOAL = RestartGoal

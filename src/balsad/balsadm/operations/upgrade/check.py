@@ -52,6 +52,8 @@ _CLEANS_ZOMBIES: Final = (3, 5, 32)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpgradeCheck:
+    """A *series* is a major and minor version, such as (3, 5). A *zombie* is a removed member that is listed again."""
+
     session: ClusterSession
     output: Reporter
     cluster: ClusterClient
@@ -270,6 +272,7 @@ class UpgradeCheck:
             state = "snapshot" if content.in_snapshot else "wal"
             commands: list[Advice] = [snapshot]
             facts = {"state": state}
+            # Existing v2 keys and accounts must be deleted first, which needs the v2 API for a while.
             if names := [*content.keys, *content.accounts]:
                 paths = [*(f"keys{key}" for key in content.keys), *(f"auth{name}" for name in content.accounts)]
                 commands = [
@@ -293,6 +296,7 @@ class UpgradeCheck:
         return command_line("curl", "-fsS", "-X", "DELETE", "-G", "-d", "recursive=true", *tls, *urls)
 
     def _unchecked(self, member: SurveyedMember, state: str, error: Exception) -> Finding:
+        """Return the error for a check that has failed to run. `state` names that check, and selects the message."""
         if isinstance(error, OSError):
             cause = reason(error)
         else:

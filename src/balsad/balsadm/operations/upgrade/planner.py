@@ -1,4 +1,8 @@
-"""Plans `upgrade --to` and `upgrade --finalize`. Nothing is changed here. All functions raise Problem."""
+"""Plans `upgrade --to` and `upgrade --finalize`. Nothing is changed here. All functions raise Problem.
+
+A *switch* changes one member's program and settings. The cluster version rises once all members run a newer series, so
+an upgrade *holds back* the last switch until --finalize. Until then, a rollback needs no downgrade.
+"""
 
 from __future__ import annotations
 
@@ -107,6 +111,7 @@ def downgrade_needed(members: Sequence[SurveyedMember], series: tuple[int, ...])
 
 
 def _require_passed(check: UpgradeCheck, selected: Sequence[SurveyedMember]) -> None:
+    """Report the findings of the check, and refuse if any is an error."""
     findings = check.findings(selected, will_translate=True)
     check.output.report(*findings)
     for member in selected:
@@ -117,6 +122,7 @@ def _require_passed(check: UpgradeCheck, selected: Sequence[SurveyedMember]) -> 
 
 
 def _switch(check: UpgradeCheck, member: SurveyedMember, path: str, timeout_s: float) -> Switch:
+    """Plan one member's switch to the target. `path` is the new program on its host, and is empty for an image."""
     settings, target = member.require_settings(), check.target
     runs_image = supervisor_of(member.inspected.host).runs_image
     if runs_image != bool(target.image):
@@ -132,7 +138,9 @@ def _switch(check: UpgradeCheck, member: SurveyedMember, path: str, timeout_s: f
 
 
 def needs_level(target: Release, members: Sequence[SurveyedMember], configured: str) -> bool:
-    """Whether balsad must be told its level. By default it takes the cluster version."""
+    """Whether balsad must be told its level: the etcd series that it behaves as. By default it takes the cluster
+    version.
+    """
     if configured != "auto":
         return configured != target.version
     return any(series_of(member.version) < target.series for member in members)

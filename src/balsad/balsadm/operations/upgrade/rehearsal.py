@@ -154,7 +154,10 @@ def _started(
 
 
 def _compare(copy: BlockingClient, backup: VerifiedBackup) -> None:
-    """Raises RehearsalError, RequestError."""
+    """Require that the started copy has the backup's hash or number of keys, and that it accepts a write.
+
+    Raises RehearsalError, RequestError.
+    """
     client = copy.client
     if backup.compacted < backup.revision:
         found = copy.run(client.maintenance.hash_kv(backup.revision, timeout=LONG_S))

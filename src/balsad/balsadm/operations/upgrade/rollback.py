@@ -40,7 +40,10 @@ def plan_rollback(
     names: Sequence[str],
     timeout_s: float,
 ) -> UpgradePlan:
-    """`upgrade` has the journals of the upgrade to undo; `names` are those of `--only`."""
+    """Plan a switch back for each member that the upgrade has switched.
+
+    `upgrade` has the journals of the upgrade to undo; `names` are those of `--only`.
+    """
     touched = {switch.name for record in upgrade for switch in record.plan.switches}
     switches = []
     for member in select(members, names):
@@ -101,7 +104,10 @@ def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record,
 
 
 def _reverse(output: Reporter, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
-    """Plan the switch back: to the kept files if they were not edited since, and otherwise by new edits."""
+    """Plan the switch back: to the kept files if they were not edited since, and otherwise by new edits.
+
+    `switch` is the upgrade's: `switch.old` is what the member returns to, and `switch.new` is what it runs now.
+    """
     settings, host, old = member.require_settings(), member.inspected.host, switch.old
     if old.program and not old.is_installed_on(host):
         facts = {"member": member.name, "path": old.program, "release": str(old.release)}

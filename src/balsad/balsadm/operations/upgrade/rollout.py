@@ -1,4 +1,9 @@
-"""The steps of an upgrade, its finalization and its rollback, on the rolling engine."""
+"""The steps of an upgrade, its finalization and its rollback, on the rolling engine.
+
+A *switch* changes one member's program and settings. The last member may be *held* on its old release until --finalize,
+and `plan.prepared` includes its switch. `RollingOperation` in engine/rolling.py restarts the members one at a time, and
+describes the methods that `Rollout` overrides.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +58,7 @@ class Rollout(RollingOperation[UpgradePlan]):
 
     @contextmanager
     def running(self) -> Iterator[None]:
+        """Suggest a rollback if a step fails after a switch, and remove the packed program when the operation ends."""
         try:
             yield
         except Problem as problem:
@@ -82,6 +88,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         return [*steps, Step(LAST_STEP, self._verify)]
 
     def can_undo(self, change: MemberChange) -> bool:
+        """Whether the old program can still start. After a finalization has raised the cluster version, it cannot."""
         old = next(switch.old.release for switch in self.plan.switches if switch.name == change.host.name)
         if self.plan.action != Action.FINALIZE:
             return True
@@ -144,6 +151,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         self._wait(partial(cluster_version.begin_downgrade, self.cluster, series_of(self.plan.downgrade_to)))
 
     def _verify(self) -> None:
+        """Cancel a downgrade if planned, and wait until the members are ready and the version change is over."""
         plan = self.plan
         if plan.cancels_downgrade:
             self._wait(partial(cluster_version.cancel_downgrade, self.cluster))
@@ -156,6 +164,7 @@ class Rollout(RollingOperation[UpgradePlan]):
             self._wait(partial(cluster_version.await_end_of_downgrade, self.cluster, series_of(plan.downgrade_to)))
 
     def _wait(self, action: Callable[[float], None]) -> None:
+        """Call a function of cluster_version.py with the plan's timeout."""
         with self._closing_on_failure():
             action(self.plan.timeout_s)
 

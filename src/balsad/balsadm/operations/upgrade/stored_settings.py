@@ -1,7 +1,8 @@
 """Checks whether a running member would start with the settings that are now in its files.
 
-A manual edit takes effect at the next start, and a restart that fails on it has no previous files to restore. Only
-certain errors are reported. Whatever systemd, kubelet or a start script resolves at startup is assumed to be valid.
+A manual edit takes effect at the next start, and a restart that fails on it has no previous files to restore. An error
+is reported only if it is certain. Whatever systemd, kubelet or a start script resolves at startup is assumed to be
+valid.
 """
 
 from __future__ import annotations
@@ -67,18 +68,21 @@ def check_stored_settings(member: Installation, changes: Changes, release: Relea
     except Problem as problem:
         if not changes or problem.code != REFUSED:
             raise
+        # The stored settings are invalid, but the requested changes may correct them.
         replace(stored, settings=settings.edited(changes)).run()
 
 
 @dataclass(frozen=True, slots=True)
 class _StartCheck:
+    """The checks of one member's stored `settings`. Each raises Problem. `running` is its present process."""
+
     host: MemberHost
     running: EtcdServer
     settings: MemberSettings
     release: Release
 
     def check_config_syntax(self) -> None:
-        """Errors in the YAML file that prevent an edit too."""
+        """Refuse a YAML file that is missing or cannot be parsed. No edit can correct these errors."""
         path = self.settings.config_path
         if not path or _UNRESOLVED.search(path):
             return
@@ -103,6 +107,7 @@ class _StartCheck:
                 raise Problem("setting-without-key", code=REFUSED, member=self.host.name, name=name, path=path)
 
     def run(self) -> None:
+        """Check the flags, then the YAML file or the variables, then the server's rules, and last the paths."""
         self._check_flags()
         if self.settings.config_path:
             if error := self._config_error():
@@ -137,7 +142,7 @@ class _StartCheck:
     def _check_flags(self) -> None:
         """Check the command line: with the member's own etcd program if that can be run, else by balsad's flags."""
         command = self._command
-        known = []
+        literal_flags = []
         for name, value, first, last in unit.flags(command):  # `first` and `last` are positions in `command`
             is_bool = name in FLAGS and FLAGS[name].kind.is_bool
             lacks_value = first == last and "=" not in command[first] and not is_bool
@@ -146,21 +151,22 @@ class _StartCheck:
                 raise self._invalid(f"'{value}' is not a valid flag: write --{name}={value}")
             # The value may come from a variable that only systemd or kubelet knows.
             if is_literal and not (lacks_value and name in self.running.flags):
-                known.append((name, value, command[first : last + 1]))
+                literal_flags.append((name, value, command[first : last + 1]))
         for word in unit.positional(command)[1:]:
             if word and not _UNRESOLVED.search(word):
                 raise self._invalid(f"'{word}' is not a valid flag")
         if supervisor_of(self.host).runs_image or self.release.balsad:
-            for name, value, _ in known:
+            for name, value, _ in literal_flags:
                 if name not in FLAGS and name not in self.running.flags:
                     raise self._invalid(f"flag provided but not defined: -{name}")
                 self._check_value(name, value, f"flag -{name}")
             return
-        words = [word for name, _, words in known if name != "version" for word in words]
+        words = [word for name, _, words in literal_flags if name != "version" for word in words]
         if error := flag_error(machine_of(self.host), command[0], words):
             raise self._invalid(error)
 
     def _check_variables(self) -> None:
+        """Refuse an ETCD_* variable that has an invalid value, or whose setting is also given as a flag."""
         environ, flags = self.settings.environ, self.settings.flags
         values = {name: environ[variable_name(name)] for name in FLAGS if environ.get(variable_name(name))}
         values.pop("version", None)
@@ -173,6 +179,7 @@ class _StartCheck:
                 self._check_value(name, value, variable_name(name))
 
     def _check_value(self, name: str, value: str, spelled: str) -> None:
+        """Parse a value, unless the member already runs with it. `spelled` names the setting in the message."""
         if name in FLAGS and self.running.flags.get(name) != value:
             try:
                 FLAGS[name].kind.parse(value)

@@ -26,6 +26,7 @@ _GATE_OF: Final = {
     "experimental-stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
     "experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
+"""The feature gate that replaces each of these flags."""
 _PREFIXED_IN_3_5: Final = (
     *("bootstrap-defrag-threshold-megabytes", "compact-hash-check-time", "compaction-batch-limit"),
     *("compaction-sleep-interval", "corrupt-check-time", "downgrade-check-time", "enable-distributed-tracing"),
@@ -33,6 +34,7 @@ _PREFIXED_IN_3_5: Final = (
     *("memory-mlock", "peer-skip-client-san-verification", "snapshot-catchup-entries", "warning-apply-duration"),
     "watch-progress-notify-interval",
 )
+"""The settings that etcd 3.5 accepts only with the prefix `experimental-`."""
 _NEW_IN_3_6: Final = ("log-format", "max-learners", "warning-unary-request-duration")
 _DISCOVERY_IN_3_5: Final = ("discovery-srv", "discovery-srv-name", "discovery-fallback", "discovery-proxy")
 _GATES_NEW_IN_3_7: Final = ("FastLeaseKeepAlive", "PriorityRequest")
@@ -125,6 +127,7 @@ def _removed_in_3_6(values: Mapping[str, str]) -> Iterator[Unsupported]:
 
 
 def _removed_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
+    """Yield the experimental flags with their new names or feature gates, and the settings of v2 discovery."""
     yield from _renamed(values, _RENAMED_IN_3_7)
     gated = [name for name in values if name in _GATE_OF]
     gates = _parse_gates(values.get(_GATES, ""))
@@ -137,6 +140,7 @@ def _removed_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
 
 
 def _added_in_3_6(values: Mapping[str, str]) -> Iterator[Unsupported]:
+    """For a downgrade to 3.5: yield the settings that it lacks, with their older spellings where they have any."""
     old_names = {name: _PREFIX + name for name in _PREFIXED_IN_3_5}
     yield from _renamed(values, old_names)
     yield from (Unsupported(name, loses_function=True) for name in values if name.removeprefix(_PREFIX) in _NEW_IN_3_6)
@@ -150,6 +154,7 @@ def _added_in_3_6(values: Mapping[str, str]) -> Iterator[Unsupported]:
 
 
 def _added_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
+    """For a downgrade to 3.6: yield `feature-gates` if it has gates that 3.6 lacks. The other gates are kept."""
     gates = _parse_gates(values.get(_GATES, ""))
     if new := [gate for gate in gates if gate in _GATES_NEW_IN_3_7]:
         rest = ",".join(f"{gate}={state}" for gate, state in gates.items() if gate not in new)
@@ -164,6 +169,7 @@ def _of_balsad(values: Mapping[str, str]) -> Iterator[Unsupported]:
 
 
 def _renamed(values: Mapping[str, str], new_names: Mapping[str, str]) -> Iterator[Unsupported]:
+    """Yield the settings that have a new name. If both names are set, the value of the new one is kept."""
     for name, value in values.items():
         if name in new_names:
             yield Unsupported(name, {new_names[name]: values.get(new_names[name], value)})

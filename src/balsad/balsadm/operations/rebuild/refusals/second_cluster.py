@@ -50,6 +50,7 @@ def refuse_second_cluster(
         return
     installations = on_all(hosts, reinspect)
     lists = [*lists, *session.recorded, *map(_initial_cluster, installations)]
+    # The related members appear in a list together with one of the plan's hosts.
     related = [member for listed in lists if _has_any_host(listed.members, hosts) for member in listed.members]
     related_ids = {member.id for member in related}
 
@@ -72,7 +73,10 @@ def refuse_forgotten_members(
     """Raise Problem if only this machine's member says who the members are, has lost its data, and may be wrong.
 
     The others do not respond, or they would have been found. They may still serve behind a firewall, or come back.
+
+    `found` are the members that the planner has found. `in_snapshot` and `revision` describe the source.
     """
+    # `detected` is the member on this machine, if the connection was derived from it.
     detected = session.connection.detected
     if detected is None:
         return

@@ -48,6 +48,7 @@ from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_file import open_view
 
 Found = TypeVar("Found")
+"""What the planner passes to `prepare`: a survivor's `DataPosition`, or a `SourceFile`."""
 _NO_QUOTA: Final = 0
 
 
@@ -76,7 +77,10 @@ class SameKeys(NamedTuple):
 
 
 class RebuildSource(ABC, Generic[Found]):
-    """`positions` always describe the old data on `hosts`, in the same order. All methods raise Problem."""
+    """One kind of source. All methods raise Problem.
+
+    `positions` always describe the old data on `hosts`, in the same order.
+    """
 
     can_change: ClassVar[bool]
     """Whether it can get writes until the members stop. If so, the new data may have to be made again."""
@@ -134,10 +138,12 @@ class RebuildSource(ABC, Generic[Found]):
         if lost := self._find_lost_copy():
             return lost
         db = journal.path(self.work_file)
+        # Only the checksums are compared, which follow the dash in these IDs.
         has_checksum = os.path.exists(db) and staging.identify(db).partition("-")[2] == plan.db_id.partition("-")[2]
         return "" if has_checksum else db
 
     def _find_lost_copy(self) -> str:
+        """Return the path of the copied data dir if it is missing or damaged. Only a survivor has one."""
         return ""
 
     # ---- for the data gate, which refuses to lose writes that the plan has not announced
@@ -202,7 +208,10 @@ def write_new_data(
     patched: PatchedDb | None = None,
     added: Sequence[KeyValue] = (),
 ) -> ClusterPlan:
-    """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem."""
+    """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem.
+
+    `write_archives` describes `source_index`, `patched` and `added`.
+    """
     record_kept(directory, v2)
     marks = tuple(sorted({mark for own_marks in on_all(plan.joining_hosts, read_marks) for mark in own_marks}))
     data = write_archives(

@@ -49,6 +49,8 @@ def may_be_lock(key: bytes) -> bool:
 
 
 class KeptKey(NamedTuple):
+    """A key with a lease that the restored cluster will have, with its holder there and the TTL of that lease."""
+
     key: bytes
     holder: Holder
     ttl_s: int | None
@@ -60,6 +62,7 @@ class HolderChanges(NamedTuple):
     locks: list[bytes]
     """The keys for which the restore is refused."""
     others: list[bytes]
+    """The keys that get only a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +96,10 @@ class KeptHolders:
             return None
 
     def compare(self, cluster: ClusterClient, new_cluster_id: str = "") -> HolderChanges | None:
-        """Find the keys that have changed hands since the plan; None if the old cluster cannot be read."""
+        """Find the keys that have changed hands since the plan; None if the old cluster cannot be read.
+
+        It is also None if the cluster with `new_cluster_id` already responds in its place.
+        """
         keys = [key for key in self.keys if may_be_lock(key.key)]
         names = [*(key.key for key in keys), *self.unchanged]
 
@@ -116,7 +122,9 @@ class KeptHolders:
         for key, holder, ttl_s, was_held in keys:
             if present.get(key) == holder or (key not in present and not was_held):
                 continue
+            # A lease is short if the lease rule would leave the key out, were it absent from the cluster.
             is_short = judge_lease(key, holder, None, ttl_s=ttl_s, age_s=age_s).is_left_out
+            # The key has another holder, or was deleted while its lease still exists.
             is_given_up = key in present or holder.lease in live
             (changes.locks if is_short and is_given_up else changes.others).append(key)
         return changes
@@ -134,6 +142,7 @@ def require_kept_holders(
     assert output is not None, "the runner has set it"
     changes = None if kept is None else kept.compare(cluster, new_cluster_id)
     if changes is None:
+        # The comparison has failed. Patroni's keys were readable for the plan, and must not go unchecked.
         if kept is not None and kept.unchanged and not may_be_stopped:
             raise OutdatedError("holders-unread")
         if not is_stopped and (kept is None or any(key.is_held for key in kept.keys)):

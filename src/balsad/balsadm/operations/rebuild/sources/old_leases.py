@@ -5,6 +5,9 @@ A key that is left out is removed from the file. So is its lease, with any other
 or was the lease's last: the old holder then learns at its next renewal that it holds nothing. The keys of the present
 holders are added, with their leases. A rebuild from a survivor keeps the newest state, and does not use this.
 kept_holders.py checks that the verdicts are still true later.
+
+A `Holder` is a key's lease together with its create revision. `old` describes the source's db file, and `present` the
+running cluster. A *scope* is the key prefix of one Patroni cluster.
 """
 
 from __future__ import annotations
@@ -54,7 +57,9 @@ class _Edits:
     """How the restored keys and leases differ from the source's."""
 
     removed: set[bytes] = field(default_factory=set)
+    """Patroni's keys that its rule leaves out."""
     added: dict[bytes, KeyValue] = field(default_factory=dict)
+    """The keys that are taken from the running cluster, and Patroni's barriers."""
     granted: dict[int, int] = field(default_factory=dict)
     """The TTL of each added lease."""
 
@@ -80,36 +85,45 @@ class OldLeases:
         with reading(db):
             old = read_leased_rows(db)
         old_scopes = patroni.find_scopes(old.patroni_values)
-        read = None
+        from_cluster = None
         if self._cluster is not None:
-            read = ask_cluster(self._cluster, lambda client: self._read_cluster(client, old, old_scopes))
-        verdicts, present = read or (self._judge(old, {}, set()), PresentKeys(scopes=old_scopes))
+            from_cluster = ask_cluster(self._cluster, lambda client: self._read_cluster(client, old, old_scopes))
+        # If the cluster cannot be read, the keys are judged as if it had none of them.
+        verdicts, present = from_cluster or (self._judge(old, {}, set()), PresentKeys(scopes=old_scopes))
 
+        # A lock that has changed hands since the source stays with its present holder.
         edits = _add_present_holders(verdicts, present)
-        held = [
+        present_keys = [
             KeptKey(key, Holder(kv.lease, kv.create_revision), present.ttls[kv.lease], is_held=True)
             for key, kv in edits.added.items()
         ]
         for scope in sorted(present.scopes):
             self._restore_patroni(scope, old, present, edits)
 
-        taken = _former_holders(old, verdicts, present) - edits.granted.keys()
-        kept, left_out = _divide_old_keys(old, verdicts, edits, taken)
-        self.kept = KeptHolders(self._time_s, [*kept, *held], _deciding_revisions(present) if read else {})
+        # The former holders' leases end with all their keys, unless a present holder uses the same lease.
+        former_leases = _former_holders(old, verdicts, present) - edits.granted.keys()
+        kept_keys, left_out = _divide_old_keys(old, verdicts, edits, former_leases)
+        self.kept = KeptHolders(
+            self._time_s, [*kept_keys, *present_keys], _deciding_revisions(present) if from_cluster else {}
+        )
 
-        removed = {*edits.removed, *edits.added, *(key for keys in left_out.values() for key in keys)}
-        lost_holders = {old.holders[key].lease for key in removed if key in old.holders}
-        ended = (lost_holders | taken) - {key.holder.lease for key in kept} - edits.granted.keys()
-        if removed or ended:
+        # An added key replaces the source's, so that is removed too. A lease ends if no kept key is left on it.
+        removed_keys = {*edits.removed, *edits.added, *(key for keys in left_out.values() for key in keys)}
+        leases_of_removed = {old.holders[key].lease for key in removed_keys if key in old.holders}
+        ended_leases = (
+            (leases_of_removed | former_leases) - {key.holder.lease for key in kept_keys} - edits.granted.keys()
+        )
+        if removed_keys or ended_leases:
             with reading(db):
-                edit_leased_rows(db, old, removed=removed, ended=ended, granted=edits.granted)
+                edit_leased_rows(db, old, removed=removed_keys, ended=ended_leases, granted=edits.granted)
 
-        if count := len(removed & old.holders.keys()):
+        if count := len(removed_keys & old.holders.keys()):
             self._output.result["leased"] = count
-        self._report(left_out, [key.key for key in held])
-        unnoticed = (key for keys in left_out.values() for key in keys if old.holders[key].lease not in ended)
+        self._report(left_out, [key.key for key in present_keys])
+        # The owner of such a key can still renew its lease, and so does not learn that the key is gone.
+        unnoticed = (key for keys in left_out.values() for key in keys if old.holders[key].lease not in ended_leases)
         self._warn("finding.leases-unnoticed", list(unnoticed))
-        self._warn("finding.leases-return", [key.key for key in kept if not key.is_held])
+        self._warn("finding.leases-return", [key.key for key in kept_keys if not key.is_held])
         return list(edits.added.values())
 
     def apply_v2(self, keys: V2State) -> V2State:
@@ -132,6 +146,11 @@ class OldLeases:
     def _judge(
         self, old: LeasedRows, present: Mapping[bytes, Holder], live: Set[int], mistakes: Collection[bytes] = ()
     ) -> _Verdicts:
+        """Return the verdict of the lease rule for each key of the source that has a lease.
+
+        `present` are the keys' holders in the cluster, and `live` the old leases that still exist there. `mistakes` are
+        the keys that were deleted in bulk, which is no release by their holder.
+        """
         age_s, verdicts = age_since(self._time_s), {}
         for key, holder in old.holders.items():
             verdicts[key] = judge_lease(
@@ -151,6 +170,8 @@ class OldLeases:
         """Judge the source's keys against the running cluster, and read the keys of their present holders."""
         holders, live = await read_holders(client, old.holders)
         verdicts = self._judge(old, holders, live)
+        # These keys are gone while their leases exist. Their holders may have released them, or a bulk deletion may
+        # have removed them by mistake. The cluster's history of all keys (the empty prefix) decides.
         doubtful = {
             key: holder for key, holder in old.holders.items() if verdicts[key].may_be_released and holder.lease in live
         }
@@ -198,7 +219,7 @@ class OldLeases:
 
 
 def _add_present_holders(verdicts: _Verdicts, present: PresentKeys) -> _Edits:
-    """The edits that add the present holders' leases, and their keys unless the source has the same holder."""
+    """Return the edits that add the present holders' leases, and their keys unless the source has the same holder."""
     edits = _Edits()
     for key, kv in present.held.items():
         edits.granted[kv.lease] = present.ttls[kv.lease]
@@ -234,6 +255,7 @@ def _moved(verdicts: _Verdicts) -> list[bytes]:
 def _former_holders(old: LeasedRows, verdicts: _Verdicts, present: PresentKeys) -> set[int]:
     """The old leases whose owners may believe that they hold a lock which the restored cluster does not give them."""
     leases = {old.holders[key].lease for key in _moved(verdicts)}
+    # An old lease has taken a lock since the source was saved, so the restored cluster lacks that key.
     for lease, keys in present.attached.items():
         if lease in old.ttls and any(is_lock_of(key, lease) and key not in old.holders for key in keys):
             leases.add(lease)

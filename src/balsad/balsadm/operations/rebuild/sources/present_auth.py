@@ -68,10 +68,11 @@ class StoredAuth:
 
     @property
     def is_initial(self) -> bool:
+        """Whether the cluster has never had a user or a role."""
         return int.from_bytes(self.get(schema.AUTH, schema.AUTH_REVISION) or b"") <= _INITIAL_REVISION
 
     def write(self, db: str) -> None:
-        """Replace those of another db file."""
+        """Replace the users, the roles and the switch of another db file with these."""
         with reading(db), closing(Backend.open(ScanDisk(), db, appends=True)) as backend:
             for bucket, rows in self.rows.items():
                 for key, _ in backend.scan(bucket, b"", None):
@@ -93,6 +94,7 @@ def auth_to_keep(
         is_enabled, revision = serving
         if is_enabled:
             return _of_serving(cluster, hosts)
+        # A cluster that is behind the source has lost its data, and may have lost its users with it.
         return _of_backups(backups, source.revision) if revision < source.revision else None
     files = _of_hosts(hosts)
     if files is not None and files.is_enabled:

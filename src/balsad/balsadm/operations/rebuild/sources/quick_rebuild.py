@@ -84,6 +84,8 @@ class _OwnDb(NamedTuple):
 
 
 class QuickRebuildSource(SurvivorSource):
+    """`RebuildSource` in interface.py and `SurvivorSource` in survivor.py describe the methods that it overrides."""
+
     work_file = NEW_PATCH
     compare_text_id = "step.count-all"
 
@@ -165,6 +167,11 @@ def _try_patch(plan: ClusterPlan, directory: str) -> ClusterPlan | None:
 def _make_patch(
     plan: ClusterPlan, directory: str, scratch: str, pool: ThreadPoolExecutor, puts: LoggedPuts
 ) -> ClusterPlan:
+    """Apply the survivor's log to its db, and write the changed pages as the patch. Returns the updated plan.
+
+    Meanwhile, `pool` reads the v2 keys and collects the log's puts in `puts`, against which the db's values are
+    checked. Raises NotIntactError if the files are damaged or change.
+    """
     host, copy = plan.host_of(plan.survivor), os.path.join(directory, COPY)
     found = read_db(host, lambda view: _describe_db(view, quota_of(plan)))
     if found is None:

@@ -29,6 +29,8 @@ from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 
 
 class SurvivorSource(RebuildSource[DataPosition]):
+    """`RebuildSource` in interface.py describes the methods that it overrides."""
+
     can_change = True
     stage_text_id = "step.stage-survivor"
 

@@ -63,6 +63,8 @@ def commands_to_add(rebuild: Operation[ClusterPlan]) -> list[Advice]:
 
 
 class LaterMembers:
+    """Adds the plan's `later_hosts`: all members but the one that has started alone."""
+
     def __init__(self, rebuild: Operation[ClusterPlan]) -> None:
         self._rebuild = rebuild
         self._cluster = rebuild.cluster
@@ -103,12 +105,14 @@ class LaterMembers:
             raise Problem("members-not-joined", members=", ".join(failed), serving=", ".join(sorted(voters)))
 
     def _join(self, host: MemberHost) -> None:
+        """Take one member from any state in the diagram to a voter."""
         listed, supervisor = self._find(host), supervisor_of(host)
         (first,) = self._rebuild.plan.founding_hosts
         if listed is not None and not listed.isLearner:
             return  # COMPARE waits for it
         self._rebuild.runtime.claim.restarting(host.name, outage=True)
         with supervisor.unlimited_start():
+            # The learner of an interrupted run continues with its data.
             if listed is not None and has_data(host) and self._rebuild.plan.added_ids.get(host.name) == listed.ID:
                 member_id = listed.ID
             else:
@@ -120,6 +124,10 @@ class LaterMembers:
         promote_learner(self._cluster, member_id, host.name)
 
     def _add_with_empty_data(self, host: MemberHost, learner: Member | None) -> int:
+        """Add the host as a new learner, give it an empty data dir with that ID, and return the ID.
+
+        `learner` is its earlier entry in the member list, if there is one.
+        """
         rebuild, cluster, plan = self._rebuild, self._cluster, self._rebuild.plan
         if learner is not None:  # the leader may remember a log that the host no longer has
             remove_member(rebuild, learner.ID)
@@ -162,6 +170,7 @@ class LaterMembers:
         return listed is None or listed.isLearner
 
     def _record(self, plan: ClusterPlan) -> None:
+        """Store the plan in the journal while the step is still running."""
         self._rebuild.journal.write(RebuildStep.JOIN, StepState.BEGUN, **facts_of(plan))
 
     def _find(self, host: MemberHost) -> Member | None:
