@@ -1,4 +1,11 @@
-"""`Output`: what one command prints, as text or as a JSON object, and its exit code."""
+"""`Output`: what one command prints, as text or as a JSON object, and its exit code.
+
+A report has these *parts*, which are printed in this order with a blank line between them: situation, plan, cost,
+result, next (steps) and later (steps). A failure is a part of its own, on standard error. `show` takes whole parts,
+while `say`, `line` and `note` print single messages at once. `Output` implements the `Reporter` of reporter.py.
+
+A suggested command is *typed* once it has the flags that select this cluster, so that it can be pasted into a shell.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +74,9 @@ class _Page:
     printed: list[Item] = field(default_factory=list)
     """What is not to be repeated."""
     has_status: bool = False
+    """Whether a status line is on the terminal, and must be erased before the next output."""
     slow_status: threading.Timer | None = None
+    """The timer that logs the latest status if no other output follows in time."""
 
 
 class Output:
@@ -199,6 +208,7 @@ class Output:
         self._log_part("failure", new)
 
     def _log_part(self, part: str, items: Iterable[Item]) -> None:
+        """Print items on standard error. In an operation, a blank line separates them from another part."""
         if self.format != "json":
             if self._page.part not in ("", part) and self.retry_command:
                 self.log("")
@@ -221,6 +231,7 @@ class Output:
         return replace(step, command=self.advice(step.command))
 
     def _print_part(self, part: str, items: Iterable[Item]) -> None:
+        """Print items on standard output, after a blank line if they begin another part."""
         if lines := self.renderer.lines(items):
             if self._page.part not in ("", part):
                 self._print("")
@@ -353,6 +364,7 @@ class Output:
             self.console.flush()
 
     def end_progress(self) -> None:
+        """Erase the status line and the progress meter, and cancel a status that has not been logged yet."""
         if (timer := self._page.slow_status) is not None:
             timer.cancel()
         if self._page.has_status:
@@ -418,11 +430,13 @@ class Output:
         return str(self._typed(command))
 
     def _refused_by_pods(self, command: Advice) -> HostChange | None:
+        """Return the advice's first command if it is one that cannot be used because the members run in pods."""
         runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
         first = first_command(command)
         return first if runs_in_pods and isinstance(first, HostChange) else None
 
     def _typed(self, command: Advice) -> Advice:
+        """Add the backup flags, sudo and the selection of the cluster to a command, or to each one of a chain."""
         if isinstance(command, Chain):
             return command.map(self._typed)
         if isinstance(command, NextCommand):
@@ -457,6 +471,7 @@ class Output:
         """Record and print the problem that ends the command. An operation also prints its next steps."""
         self.show_failure(())
         self.record_failure(problem)
+        # `declared` has the commands that the message itself names, by the field of its text.
         declared = commands_by_field(problem.id, problem.facts | problem.commands)
         commands = problem.next_commands or list(declared.values())
         if not self.retry_command:  # only an operation lists its next commands below the message
@@ -464,11 +479,12 @@ class Output:
             typed = {field: self.advice(command) for field, command in (problem.commands | declared).items()}
             self.note(f"problem.{problem.id}", **problem.facts | typed)
             return
-        named = self._show_cause(problem, declared)
+        command_in_message = self._show_cause(problem, declared)
         if problem.way_out:
+            # The commands come from the situation that a survey has diagnosed after the failure.
             steps = way_out(self.text, problem.way_out, *commands)
         elif commands:
-            steps = [step for step in alternatives(self.text, commands) if step.command != named]
+            steps = [step for step in alternatives(self.text, commands) if step.command != command_in_message]
         elif problem.code != USAGE:
             commands, steps = [self.retry_command], [NextStep.of("next.retry", self.retry_command)]
         else:
@@ -488,7 +504,8 @@ class Output:
             self.note(text_id, **problem.facts)
             return ""
         condition = self.text(text_id, **problem.facts | {final: ""})
-        if problem.way_out:  # the survey knows better
+        # The survey has found a better command, so the message is printed without its own.
+        if problem.way_out:
             self.note("problem.tool", text=statement_of(condition))
         else:
             self._log_part("failure", [NextStep.of("problem.tool", declared[final], text=condition)])
@@ -514,6 +531,7 @@ class Output:
         return self.next_commands
 
     def finish(self) -> None:
+        """Print the remaining parts of the report or, with `-w json`, the JSON object."""
         self.show_next_steps()
         self.end_progress()
         if self.format == "json":
@@ -547,6 +565,7 @@ class RecordingOutput(Output):
 
 
 def _add_step(steps: list[NextStep | Finding], new: NextStep | Finding) -> None:
+    """Append a next step, or merge it with an earlier one for a member that has identical data."""
     for position, step in enumerate(steps):
         if isinstance(step, NextStep) and (common := step.covering(new)):
             steps[position] = common
