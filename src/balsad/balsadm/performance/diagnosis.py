@@ -59,6 +59,7 @@ _BUSY_CORES: Final = 0.2
 _OF_CLIENTS: Final = (
     *("cpu-short", "memory-short", "frequent-logins", "many-connections", "heavy-reader", "heavy-writer", "watch-leak"),
 )
+"""The IDs of the findings that should name a client."""
 _IOSTAT: Final = "iostat -x 5 3"
 
 
@@ -348,6 +349,7 @@ def _costly_readers(sample: ClusterSample) -> Iterator[Finding]:
     def costly_s(load: Load) -> float:
         return load.read_s if load.reads > 2 and load.read_s > limit_s * load.reads else 0.0
 
+    # The members' own counters are tried first, and then the slow-request log.
     for prefixes, clients, total_s_max in (
         (sample.prefixes, sample.clients, sample.seconds / 2),
         (sample.logged_prefixes, {}, _LOGGED_READ_S_MAX),
@@ -414,10 +416,13 @@ def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float], ad
 
 
 def _address(members: Iterable[MemberSample], measure: Callable[[Traffic], float]) -> str:
-    """The one with most of a measure; empty if that is spread out, or if a member's clients are unknown."""
+    """Return the client address with most of a measure; empty if that is spread out, or if a member's clients are
+    unknown.
+    """
     tables = [member.addresses for member in members if member.seconds]
     if None in tables:
         return ""
+    # `dominant` takes loads, so `reads` only carries the amount here.
     amounts = {address: Load(reads=measure(row)) for address, row in total_traffic(filter(None, tables)).items()}
     return dominant(amounts, lambda _: OTHER, lambda load: load.reads)
 

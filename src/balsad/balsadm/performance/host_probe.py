@@ -45,7 +45,10 @@ class HostReport:
 
 
 class HostProbe:
-    """It changes nothing on the host, and starts no helper pod. All calls block, and raise Problem."""
+    """Reads the host of one member. It changes nothing there, and starts no helper pod.
+
+    All calls block, and raise Problem.
+    """
 
     def __init__(self, member: KnownMember, settings: Mapping[str, str], known: Installation | None = None) -> None:
         """`known` saves the first inspection of the host."""
@@ -56,6 +59,7 @@ class HostProbe:
         self._mutex = threading.Lock()
 
     def read_log(self) -> HostReport:
+        """Read the slow requests that the member has logged in the last PERIOD_S."""
         if (text := supervisor_of(self._host).recent_log(PERIOD_S)) is not None:
             return HostReport(log=SlowLog(text))
         report = self._ask(lambda host, server: read_recent_log(machine_of(host), server, LINE_PATTERN))
@@ -65,6 +69,7 @@ class HostProbe:
         return HostReport(log=SlowLog(report.log, since=now.timestamp() - PERIOD_S, zone=now.tzinfo))
 
     def check_threads(self) -> HostReport:
+        """Test whether a thread of the member has been waiting in a sync for HUNG_S."""
         report = self._ask(lambda host, server: find_hung_sync(machine_of(host), server, HUNG_S))
         return HostReport(hangs_in_sync=report.hangs_in_sync)
 
@@ -72,7 +77,10 @@ class HostProbe:
         return self._ask(lambda host, server: read_usage(host, server, query))
 
     def read_metrics(self) -> tuple[Metrics, ClockBounds]:
-        """From a port that may listen only on the host's loopback address."""
+        """Fetch the metrics on the host, from a port that may listen only on its loopback address.
+
+        It also returns the bounds of the host's clock.
+        """
         host, server = self.locate()
         listed = (server.flags.get(name, "") for name in ("listen-metrics-urls", "listen-client-http-urls"))
         urls = [url.strip().rstrip("/") for url in ",".join(listed).split(",") if url.strip().startswith("http://")]
@@ -101,6 +109,7 @@ class HostProbe:
         installation = self._known or inspect_installation(self._member, self._settings)
         self._known = None  # it is outdated once the member restarts
         host, server = installation.host, installation.running
+        # A distribution such as k3s runs etcd inside its own process.
         if server is None and installation.installer in DATA_DIRS:
             server = find_embedded_server(machine_of(host), host.name, installation.host_with_data().data_dir)
         if server is None:
@@ -132,7 +141,9 @@ def probe_of(
 
 
 def why_no_metrics(texts: Texts, reason: str, at_host: Problem | None) -> str:
-    """For a member that responds to gRPC. `at_host` is why they could not be read on its host either."""
+    """Explain why a member that responds to gRPC has no metrics. `at_host` is why its host has not supplied them
+    either.
+    """
     host_reason = texts.reason(at_host.id, at_host.facts).rstrip(".。") if at_host else "-"
     return texts("top.no-metrics", reason=reason, host_reason=host_reason)
 

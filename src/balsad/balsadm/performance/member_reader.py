@@ -54,7 +54,11 @@ class LoadResponse(Message):
 
 
 class MemberReader:
-    """The public attributes describe the latest call of `read`."""
+    """Reads one member. The public attributes describe the latest call of `read`.
+
+    For each sample, the sampler calls `read`, `add_usage` and `ask_host`, in this order, and each updates `sample`.
+    `gaps` and `usage_gaps` then name the sources that could not be read.
+    """
 
     def __init__(
         self,
@@ -91,20 +95,25 @@ class MemberReader:
         self._own_sockets: deque[str] = deque(maxlen=_OWN_SOCKETS_MAX)
         self._series = MemberSeries(member.name, hostname_of(next(iter(member.peer_urls), "")))
         self._counters: tuple[loads.Loads, loads.Loads] | None = None
+        # The state of `ask_host`: its call in flight, the end of its pause after a failure, and a hanging sync.
         self._host_call: Future[HostReport] | None = None
         self._host_retry_at = 0.0
         self._hung_since: float | None = None
+        # The durations of the last status requests. The shortest is taken for the round trip to the member.
         self._status_s: deque[float] = deque(maxlen=5)
+        # The log as it was last read, and the state of the growing pause between its readings.
         self._log = HostReport()
         self._log_due_at = self._log_pause_s = self._log_wanted_at = 0.0
 
     @property
     def calls(self) -> Mapping[str, MethodCalls]:
+        """The gRPC calls in the latest sample, by method."""
         return self._series.calls
 
     async def read(self, peer_names: Mapping[str, str]) -> None:
+        """Take a reading, and set `sample` to what has happened since the last one. `peer_names` are by member ID."""
         self.prefixes, self.clients, self.counters_error, self.serves_reads = {}, {}, "", False
-        before, self._counters = self._counters, None
+        earlier_counters, self._counters = self._counters, None
         try:
             metrics = await self._read_metrics()
         except (OSError, HTTPException, ValueError) as error:
@@ -117,16 +126,18 @@ class MemberReader:
             await self._read_counters()
         with suppress(RequestError):
             reading = await self._with_timed_read(reading)
+        # The client has logged in meanwhile. That call is the sampler's own, and no load.
         if self.client.channel.token != token:
             reading = replace(reading, own_calls={**reading.own_calls, "Authenticate": 1})
         self.sample, self.is_blocked = self._series.add(reading, peer_names), reading.is_blocked
         self._reading = reading
+        # The member has restarted, so the monitor must find its new process.
         if self.monitor is not None and self._started_at not in (0, self.sample.started_at):
             self.monitor.forget_process()
         self._started_at = self.sample.started_at
         self.serves_reads = reading.quorum_s is not None
-        if before is not None and self._counters is not None and self.sample.seconds:
-            self.prefixes, self.clients = map(loads.increase, before, self._counters)
+        if earlier_counters is not None and self._counters is not None and self.sample.seconds:
+            self.prefixes, self.clients = map(loads.increase, earlier_counters, self._counters)
             self.sample = replace(self.sample, has_counters=True)
 
     def add_usage(self, other_client: Client) -> None:
@@ -142,6 +153,7 @@ class MemberReader:
             )
 
     def usage_gaps(self, texts: Texts) -> Iterator[Gap]:
+        """Yield what could not be read on the member's host: its resources or its sockets."""
         monitor, name = self.monitor, self.member.name
         if self.sample.error:
             return
@@ -156,6 +168,7 @@ class MemberReader:
                 yield Gap("sockets", name, monitor.sockets_error)
 
     def gaps(self, texts: Texts) -> Iterator[Gap]:
+        """Yield what could not be read from the member itself: its load counters or its metrics."""
         if self.counters_error:
             yield Gap("counters", self.member.name, self.counters_error)
         if self.sample.error and self._serves_only_grpc:
@@ -175,6 +188,7 @@ class MemberReader:
             raise
 
     async def _scrape_at_host(self) -> Metrics | None:
+        """Fetch the metrics on the member's host; None if that fails, or has failed recently."""
         if self._host is None or time.monotonic() < self._metrics_retry_at:
             return None
         try:
@@ -199,6 +213,7 @@ class MemberReader:
             return False
 
     def _scrape(self) -> Metrics:
+        """Fetch the metrics from this machine, and record the socket as balsadm's own. It blocks."""
         metrics, _ = fetch_metrics(self._metrics_url, self._tls, lambda own: self._own_sockets.append(_name_of(own)))
         if self.member.id not in metrics.by_label("etcd_server_id", "server_id"):
             raise ValueError("another server responds at its address")
@@ -255,6 +270,7 @@ class MemberReader:
                 report = await self._call_host(self._host.check_threads)
             elif wants_log and not self.is_blocked:
                 report = await self._read_log(self._host)
+        # Once the log has not been wanted for a while, the problem is over, and the next one is read at once.
         if wants_log:
             self._log_wanted_at = time.monotonic()
         elif time.monotonic() - self._log_wanted_at > _PROBLEM_GAP_S:
@@ -299,7 +315,7 @@ class MemberReader:
 
 
 def _table(rows: Mapping[str, Any]) -> loads.Loads:
-    """A later release may append values to the rows."""
+    """Convert the rows of a load report. A later release may append values to them."""
     width = len(Load().values())
     return {name: Load(*values[:width]) for name, values in rows.items()}
 

@@ -27,6 +27,8 @@ _IDLE_LINK_BYTES_PER_S: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class Reading:
+    """A member's metrics at one time, with the durations of the sampler's own requests after them."""
+
     metrics: Metrics
     at: float
     """By the monotonic clock."""
@@ -35,6 +37,7 @@ class Reading:
     quorum_s: float | None = None
     """The part of it that was spent waiting for other members; None if it failed."""
     status_s: float = 0.0
+    """The duration of a status request. `jitter_s` is the spread of the last few."""
     jitter_s: float = 0.0
     is_blocked: bool = False
     """Whether the read timed out."""
@@ -61,6 +64,7 @@ class Reading:
             entries += max(0, committed - snapshot_index)
         put_bytes = self.gauge("etcd_debugging_mvcc_total_put_size_in_bytes")
         puts = max(1, self.gauge("etcd_mvcc_put_total"))
+        # Each entry has a fixed overhead, and each put also has the mean size of all puts.
         entries = min(entries, committed)
         return entries * _ENTRY_BYTES + min(entries, puts) * put_bytes // puts
 
@@ -77,6 +81,7 @@ class MemberSeries:
         """Those of the latest sample."""
 
     def fail(self, error: str) -> MemberSample:
+        """Return the sample for a failed reading, and begin the series again."""
         self._last, self.calls = None, {}
         return MemberSample(name=self._name, host=self._host, error=error)
 
@@ -168,6 +173,7 @@ class _Change:
         return max(0, self._after.gauge(name) - self._before.gauge(name))
 
     def lowest(self, name: str) -> int:
+        """Return the lower of a gauge's two values, so that a peak in only one reading does not count."""
         return min(self._before.gauge(name), self._after.gauge(name))
 
     def by_label(self, name: str, label: str) -> dict[str, float]:
@@ -182,11 +188,13 @@ class _Change:
         return round(max(streams, (requests + growth) / 2))
 
     def latency(self, name: str) -> Latency:
+        """Return the histogram of the durations that were observed between the readings."""
         before, after = self._before.metrics, self._after.metrics
         bounds, counts = after.buckets(name)
         if not bounds:
             return Latency()
         old_counts = before.buckets(name)[1] or [0.0] * len(counts)
+        # The last bucket has no bound, so it gets twice the one before it.
         rows = zip([*bounds, 2 * bounds[-1]], counts, old_counts, strict=False)
         buckets = tuple((bound, int(new - old)) for bound, new, old in rows if new > old)
         return Latency(buckets, after.total(f"{name}_sum") - before.total(f"{name}_sum"))

@@ -1,4 +1,8 @@
-"""`Sampler`: reads all members at intervals, and returns what happened in between. It writes nothing to the cluster."""
+"""`Sampler`: reads all members at intervals, and returns what happened in between. It writes nothing to the cluster.
+
+Each member has a `MemberReader`. balsad counts its own load by prefix and client. etcd does not, so the sampler watches
+its writes through one member (`WriteWatch`), and reads its slow-request log when the diagnosis needs that.
+"""
 
 from __future__ import annotations
 
@@ -138,6 +142,7 @@ class Sampler:
         return self._lists_clients or diagnosis.needs_sockets(sample)
 
     def _begin_host_readings(self) -> None:
+        """Let each host's monitor begin a reading in the background, if its pause since the last one is over."""
         if self._lists_clients:
             pause_s = 0.0
         else:
@@ -156,6 +161,7 @@ class Sampler:
             await sleep(self._client.loop, _POLL_S)
 
     async def _set_members(self, members: Sequence[KnownMember]) -> None:
+        """Keep the readers of the members that are unchanged, create the others, and close those that are left."""
         previous = {reader.member: reader for reader in self._readers}
         self._readers = [previous.pop(member) if member in previous else self._new_reader(member) for member in members]
         self._discovered_at = time.monotonic()
@@ -170,6 +176,7 @@ class Sampler:
         return MemberReader(member, self._client.only(url), metrics_url, self._tls, host, self._probes)
 
     async def _read(self) -> ClusterSample:
+        """Read all members at once, and return the sample since the previous call, without the sampler's own load."""
         readers, end, own_requests = self._readers, time.time(), 0
         previous, self._read_at = self._read_at, time.monotonic()
         names = {reader.member.id: reader.member.name for reader in readers}
@@ -209,6 +216,7 @@ class Sampler:
             self._watch = WriteWatch(clients[0])
 
     async def _with_host_reports(self, sample: ClusterSample) -> ClusterSample:
+        """Add the slow-request logs, the hanging syncs, and the gaps for the hosts that could not be read."""
         readers = self._readers
         wanting_log = [reader for reader in readers if self._names_load and diagnosis.needs_log(sample, reader.sample)]
         calls = (reader.ask_host(wants_log=reader in wanting_log) for reader in readers)

@@ -79,7 +79,10 @@ def may_be_throttled(member: MemberSample) -> bool:
 
 
 def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
-    """Report a member that is short of CPU, or else one that spends much of it on logins."""
+    """Report a member that is short of CPU, or else one that spends much of it on logins.
+
+    A finding's `details` and `advice` are `Sentence` values, and its `state` names the limit.
+    """
     used, logins = member.rate(member.cpu_s), member.rate(member.logins)
     has_logins = logins >= 1 and logins * _LOGIN_S >= used / 3  # they may explain a third of its CPU time
     facts: dict[str, object] = {
@@ -101,6 +104,7 @@ def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
 
 
 def describe_calls(member: MemberSample) -> Sentence:
+    """Describe the member's calls, logins, new watches and new connections per second."""
     opened = None if member.addresses is None else sum(traffic.new_per_s for traffic in member.addresses.values())
     return {
         "id": "calls",
@@ -150,6 +154,7 @@ def _memory(sample: ClusterSample, member: MemberSample) -> Finding | None:
 
 
 def describe_holdings(member: MemberSample) -> Sentence:
+    """Describe what the member holds in memory: connections, watches, leases, keys and its Raft log."""
     return {
         "id": "holdings",
         "connections": member.connections,
@@ -189,7 +194,7 @@ def describe_client(
 
 
 def _part_to_reduce(volume: Volume) -> str:
-    """The largest one, without what the WAL always takes; `small` if none is worth reducing."""
+    """Name the largest use of the volume, without what the WAL always takes; `small` if none is worth reducing."""
     sizes = {**volume.parts, "wal": max(0, volume.parts.get("wal", 0) - 2 * _WAL_SEGMENT_BYTES)}
     largest = max(sizes, key=sizes.__getitem__)
     if largest == "other" and 2 * sizes["wal"] > sizes["other"]:
@@ -198,6 +203,7 @@ def _part_to_reduce(volume: Volume) -> str:
 
 
 def _volume(member: MemberSample, volume: Volume) -> Finding | None:
+    """Report a volume that is almost full, or that is over half full and will fill up soon at its present growth."""
     details: list[Sentence] = [
         {"id": "volume", **{part: humanize_bytes(volume.parts.get(part, 0)) for part in VOLUME_PARTS}}
     ]

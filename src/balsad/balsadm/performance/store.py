@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 RETENTION_S: Final = 7 * 86400
 POINT_S: Final = 300
+"""The duration of a *slot*. The table `points` has one row for each slot and member."""
 DATA_BYTES_MAX: Final = 45_000_000
 """The rest of the 50 MB is for SQLite's write-ahead log."""
 _DETAILED_S: Final = 86400
@@ -116,6 +117,7 @@ class SampleStore:
         self._db, self._bytes_max = connection, bytes_max
 
     def add(self, sample: ClusterSample) -> None:
+        """Store a sample and its points, and then merge or drop old samples to keep the limits of age and size."""
         cause, about = next((finding.key for finding in find_causes(sample)), ("", ""))
         with self._db:
             self._insert(sample, cause, about, is_merged=False)
@@ -140,6 +142,7 @@ class SampleStore:
         return [_decode(data) for (data,) in self._db.execute(query, (1000 * start, 1000 * end)).fetchall()]
 
     def episodes(self, start: float, end: float) -> list[Episode]:
+        """Join the consecutive samples of a period that have the same cause. Those without a cause are left out."""
         query = "SELECT start_ms, end_ms, cause, about FROM samples WHERE end_ms BETWEEN ? AND ? AND cause != ''"
         episodes: list[Episode] = []
         for start_ms, end_ms, cause, about in self._db.execute(f"{query} ORDER BY end_ms", (1000 * start, 1000 * end)):
