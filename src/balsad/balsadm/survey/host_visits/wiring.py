@@ -134,6 +134,7 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
         return _with_only_server(node, host, facts)
     if not shares_network(host, server):
         return node
+    # Prefer the stored settings, unless the process runs with others.
     stored = installation.next_start
     if stored is not None and not (evidence.is_running and installation.unapplied_settings()):
         server = replace(stored, pid=server.pid)  # only those have the files in which they are set
@@ -177,7 +178,10 @@ def _host_of(server: EtcdServer, host: MemberHost) -> MemberHost:
 
 
 def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Node]:
-    """Add the server through which the cluster was found, if it is new and no visit has reached it."""
+    """Add the server through which the cluster was found, if it is new and no visit has reached it.
+
+    If the member list has its peer URL, that node gets the server. Otherwise it becomes a further, unlisted node.
+    """
     detected = sources.session.connection.detected
     if detected is None or detected.has_data or any(node.host is not None and not node.host.ssh for node in nodes):
         return list(nodes)
@@ -185,6 +189,7 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
         for installed in find_installed(with_containers=False):
             server = _with_files(installed.server, MemberHost(name="-"))
             host = _host_of(server, MemberHost(name=server.name, peer_urls=server.peer_urls))
+            # balsadm retires a server with a blocking file in the place of its `member` directory.
             is_retired = os.path.isfile(f"{server.data_dir}/member")
             if server.name != detected.member or not installed.is_configured or is_retired:
                 continue
@@ -300,6 +305,7 @@ def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[s
 
     is_listed = nodes.get(link.member, Node(name="")).is_listed
     affected = (failing([link.member]) or failing(link.sources)) if is_listed else []
+    # ID and name together identify a member, because one that only settings name has no ID.
     blocked = {member.id + member.name for member in affected if member.host.obstacle is None}
     if not blocked:
         return replace(facts, broken_links=(*facts.broken_links, obstacle))

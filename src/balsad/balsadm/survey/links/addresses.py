@@ -39,8 +39,8 @@ def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
     urls, sources = tcp_urls(target.peer_urls), _sources(target, nodes)
     if not urls or as_address(name := hostname_of(urls[0])):
         return
-    known = _address_of(target, nodes)
-    facts = {"name": name, "address": known, "variant": "known" if known else ""}
+    right_address = _address_of(target, nodes)
+    facts = {"name": name, "address": right_address, "variant": "known" if right_address else ""}
     unresolved = [node for node in sources if all(node.view.resolved.get(hostname_of(url)) == () for url in urls)]
     if unresolved:
         yield _on_the_way(Cause.UNRESOLVED, target, unresolved, ("getent", "hosts", name), facts)
@@ -57,6 +57,7 @@ def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node])
         return False
     if not set(resolved).isdisjoint(target.addresses):
         return False
+    # The name may lead to another member's peer listener, or through the loopback address to the source's own.
     for other in (node for node in nodes if node is not target and not node.is_beside(target)):
         is_there = not set(resolved).isdisjoint(other.addresses) or (
             other is source and all(map(is_loopback, resolved))
@@ -160,6 +161,7 @@ def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> b
             listen_url in node.urls(setting) and urlsplit(listen_url).scheme == urlsplit(url).scheme
             for listen_url in port_owners
         )
+    # The URL has no address of this host, but NAT may lead it to a listener with its scheme and port.
     if not local_addresses and any(may_serve(listen_url, url) for listen_url in node.urls(setting)):
         return False
     results = {source.view.connects.get(port_of(url)) for source in nodes}
@@ -187,6 +189,7 @@ def closed_ports(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
     url, is_reached = urls[0], any(node.view.connects.get(port_of(urls[0])) for node in nodes)
     if is_loopback(hostname_of(url)) or not all(node.resolve(url) for node in closed):
         return  # `doctor` reports a loopback address from the member list alone
+    # Unless the URL evidently leads elsewhere, something on the way blocks the port.
     if is_reached or leads_to(url, target, nodes) or not target.addresses:
         link = _on_the_way(Cause.PORT_BLOCKED, target, closed, ("iptables-save",), {"url": url})
         assert target.host is not None

@@ -124,6 +124,7 @@ def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         return
     members = [other for other in nodes if other.is_listed]
     names_by_url = {url: entry for entry, url in node.server.initial_peers}
+    # It names the cluster's members in `initial-cluster`, but `member add` was not run for it.
     if not node.is_listed:
         if any(url in names_by_url for other in members for url in other.peer_urls):
             yield node.broken(Cause.NOT_ADDED, name=name, url=",".join(node.peer_urls))
@@ -138,6 +139,8 @@ def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
     if _canonical(names_by_url, node) != _canonical((url for other in members for url in other.peer_urls), node):
         right = [f"{_name_in_list(other, url, names_by_url)}={url}" for other in members for url in other.peer_urls]
         yield node.broken(Cause.FIRST_START, "initial-cluster", right=",".join(sorted(right)), variant="list")
+    # With the state `new`, it would derive another ID than the listed one. If another member's token yields the listed
+    # ID, its own token is wrong. Otherwise it was added later, and needs the state `existing`.
     if _is_formed(nodes) and node.value("initial-cluster-state") == "new" and not _is_founder(node, node):
         if founder := next((other for other in nodes if _is_founder(node, other)), None):
             # The token is not shown.

@@ -139,11 +139,12 @@ def _with_unfinished(
     recorded_members = [
         old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members
     ]
-    missing = record.after_joins(recorded_members).missing_from(map(_known, facts.voters))
+    non_voters = record.after_joins(recorded_members).missing_from(map(_known, facts.voters))
     waiting = []
-    for member, server in zip(missing, on_all(missing, examine), strict=True):
+    for member, server in zip(non_voters, on_all(non_voters, examine), strict=True):
         if server is not None and server.records.retirement is not None and server.records.retirement.is_removed:
             continue
+        # It is no voter, so an entry in the member list can only be that of a learner.
         learner = next((other.name for other in facts.members if is_same_server(member, _known(other))), "")
         if server is not None and not learner and _has_joined_and_left(server, record):
             continue

@@ -94,6 +94,7 @@ def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Seque
         if case.facts.has_no_data:  # a renewal waits for the members, which may need more than that
             return replace(situation, command=renewal.line).with_facts(variant="renew")
         return repaired_by(renewal, SituationId.CERTIFICATES, *situation.members, variant="link")
+    # A link with a `test` has a command that shows the fault, which the operator must then correct.
     if link.test:
         return replace(situation, command=link.test).with_facts(variant="test")
     if link.cause is Cause.OTHER_PEER_URL and case.facts.has_quorum:

@@ -102,8 +102,9 @@ def _blocks(link: BrokenLink, condition: Condition, facts: Facts, answers: Answe
         return True
     if facts.has_quorum:  # `recover member` writes the other settings for a first start
         return link.setting in ("name", "initial-advertise-peer-urls")
+    # There is no quorum. A restore also writes those settings, so they do not block one that is chosen or possible.
     has_copy = bool(facts.restorable_revision) or any(copy.revision > EMPTY_REVISION for copy in facts.copies)
-    return not answers.source and (condition is Condition.UNSTARTED or not has_copy)  # and so does a restore
+    return not answers.source and (condition is Condition.UNSTARTED or not has_copy)
 
 
 def _condition_apart_from_links(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
