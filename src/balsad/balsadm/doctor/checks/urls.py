@@ -160,6 +160,7 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         if finding := _listed_at_loopback(facts, member):
             yield finding
             continue
+        # Peer URLs that are all client addresses are wrong even if they accept connections.
         if all(address(url) in client_addresses for url in member.peer_urls):
             fields["state"] = "client-port"
         elif member.is_reached_by_peer:  # this machine may resolve its name differently
