@@ -51,6 +51,8 @@ _OVERDUE_S: Final = 3600.0
 
 
 class ActionOutcome(NamedTuple):
+    """How an action has ended. `detail` is the error text that is logged and stored with the result."""
+
     result: Result
     detail: str = ""
 
@@ -89,7 +91,12 @@ def preview(context: Context, policy: Policy, findings: frozenset[Key]) -> list[
 
 
 class Actions:
-    """`guard` is this guard's `HOST:ID`. `announce` sends a one-time message to the channels."""
+    """Decides on the automatic repairs of one guard, runs one at a time, and keeps the alerts about them.
+
+    `guard` is this guard's `HOST:ID`. `announce` sends a one-time message to the channels. The state file, `_state`,
+    lets a restarted guard see how far it got: `acts_since` is the start time of the last action whose command it
+    began, and `resumed` is the start time of the last action that it resumed.
+    """
 
     def __init__(
         self, context: Context, policy: Policy, guard: str, announce: Callable[[Alert], None], timings: Timings
@@ -101,8 +108,9 @@ class Actions:
         self._state = state.read(ActionState, self._path)
         self._thread: threading.Thread | None = None
         self._obstacles: dict[str, _Obstacle] = {}
-        """By `Decision.key`."""
+        """The failed preflights by `Decision.key`. `_decide` passes each to the rules for `Timings.retry_s`."""
         self._findings: frozenset[Key] = frozenset()
+        """The keys of the findings of the last `doctor`."""
         self._stop = threading.Event()
         self._interrupted: ActionRecord | None = None
         """An action that a restart of the guard has interrupted, and that `_begin_due` must resume."""
@@ -127,6 +135,7 @@ class Actions:
 
     @property
     def is_busy(self) -> bool:
+        """Whether the thread of an action is running, which includes its preflight."""
         return self._thread is not None and self._thread.is_alive()
 
     @property
@@ -205,12 +214,14 @@ class Actions:
         return facts, journal, decisions
 
     def _save(self, **changes: Any) -> None:
+        """Change fields of the `ActionState`, and write the state file."""
         self._state = replace(self._state, **changes)
         state.write(self._path, self._state)
 
     # ---- the action log
 
     def _read_journal(self, cluster_id: str) -> LogState | None:
+        """Read the journal, and handle an action that this guard has left open. Returns None if the target fails."""
         try:
             log = open_action_log(self._context, cluster_id)
             journal = log.read()
@@ -224,7 +235,11 @@ class Actions:
         return journal
 
     def _close_orphan(self, log: ActionLog, journal: LogState, action: ActionRecord) -> LogState:
-        """Handle an action that this guard began before it was restarted, or whose thread ended with an error."""
+        """Handle an action that this guard began before it was restarted, or whose thread ended with an error.
+
+        The action gets an END entry, unless its command still runs or has left a repair that can be resumed. Returns
+        the journal afterwards.
+        """
         try:
             lock = lock_machine(log.prefix)
         except ActionRunningError:
@@ -254,6 +269,8 @@ class Actions:
     # ---- alerts
 
     def _failure_alerts(self, journal: LogState, now: float) -> list[Alert]:
+        """Return an alert for each action that has failed, has left the cluster unhealthy, or is overdue."""
+
         def alert(id: str, action: ActionRecord, about: str = "") -> Alert:
             texts = self._context.text
             text = texts(f"finding.{id}", action=action_text(texts, action), host=action.host)
@@ -295,6 +312,11 @@ class Actions:
     # ---- in the action's thread
 
     def _start_thread(self, work: Callable[[Any], None], subject: ActionRecord | Decision) -> None:
+        """Run `_act` with a decision, or `_resume` with an interrupted action, in a new thread.
+
+        An error in `_act` counts as an obstacle, so that the action is not tried again at every check.
+        """
+
         def run() -> None:
             try:
                 work(subject)
@@ -359,6 +381,7 @@ class Actions:
                 self._is_in_preflight = False
 
     def _resume(self, action: ActionRecord) -> None:
+        """Run `recover resume` for an action that was interrupted, and record its END entry."""
         before = assess(self._context)
         if before is None:
             return
@@ -375,6 +398,7 @@ class Actions:
         try:
             result = run_balsadm(context, "guard-act", REPAIR_FLAGS, *arguments, holds=[lock.fileno()])
         except Problem as problem:
+            # If the service is stopping, let its signal arrive, so that `_finish` leaves the action open.
             self._stop.wait(_SIGNAL_S)
             return ActionOutcome(Result.UNHEALTHY, problem_text(context.text, problem))
         if result["code"] == 0:
@@ -386,6 +410,7 @@ class Actions:
         return ActionOutcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
 
     def _compact(self, revision: int) -> ActionOutcome:
+        """Compact the history up to this revision, in this process. A locked cluster cancels it."""
         with closing(SilentContext(self._context)) as silent:
             try:
                 run_action(silent.session, compaction(revision))
@@ -436,6 +461,7 @@ class Actions:
 
 
 def _command(decision: Decision, *flags: str) -> NextCommand:
+    """Return the command of the decision's action with these flags, followed by its member if it has one."""
     member = [decision.about] if decision.about else []
     return RULES[decision.action].command.with_arguments(*flags, *member)
 

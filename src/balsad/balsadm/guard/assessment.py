@@ -47,7 +47,10 @@ _REPLACEABLE: Final = (Health.STOPPED, Health.HUNG, Health.DOWN)
 def assess(
     context: Context, findings: frozenset[Key] = frozenset(), *, find_compactor: bool = False
 ) -> ClusterView | None:
-    """The cluster's current state; None if no member responds. `findings` come from the last `doctor`."""
+    """Observe the cluster. Returns None if no member responds. `findings` come from the last `doctor`.
+
+    With `find_compactor`, one more request checks whether a Kubernetes API server compacts the cluster.
+    """
     with closing(SilentContext(context)) as silent:
         try:
             probed, statuses = probe_facts(silent)
@@ -135,6 +138,7 @@ def _member_obstacles(context: Context, facts: ClusterView, name: str) -> Iterat
         yield context.text(
             "guard.stopped-by-hand", service=host.service, host=host.place, command=supervisor_of(host).start_command()
         )
+    # A repair keeps its files in `repair.*` in the data directory, so an operator may be at work there.
     for leftover in on_host(host):
         if leftover.path.startswith(f"{host.data_dir}/repair."):
             yield context.text("guard.repair-there", path=leftover.path, host=host.place)
@@ -155,6 +159,7 @@ def _doubts_about_other_members(context: Context, name: str) -> Iterator[str]:
 def _objection_of_recover(context: Context, name: str) -> str:
     """Why `recover --yes` would not replace this member now; empty if it would."""
     output = run_balsadm(context, "guard-look", REPAIR_FLAGS, "recover", "--dry-run", timeout_s=_HASH_TIMEOUT_S)
+    # The first step of the dry run must be the replacement of this member, and must lose no writes.
     step = next(iter(output["result"].get("steps", ())), None)
     if step is not None and RecoverMember.of_result(step.get("action") or {}) != RecoverMember(name):
         return context.text("guard.other-repair", command=step["command"])
@@ -201,6 +206,6 @@ def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
 
 
 def _peer_urls(context: Context) -> dict[str, tuple[str, ...]]:
-    """By member name."""
+    """Probe the cluster, and return each member's peer URLs by its name."""
     with closing(SilentContext(context)) as silent:
         return {status.name: tuple(status.member.peerURLs) for status in silent.session.probe()}

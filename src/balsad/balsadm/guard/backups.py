@@ -55,7 +55,11 @@ _FOR_ONE_TARGET: Final = frozenset({*_REMEDIES.values(), CHECK_TARGET})
 
 
 class Backups:
-    """The guard has one for each of its two targets. The second one is idle without a second target."""
+    """The archiver and the restore tests of one target, each in a thread. The guard has one for each target.
+
+    `context.selects_copy` is true for the second target's, which is idle while the policy has no second target.
+    `tested_at` comes from the state file. If it is 0, the first restore test is due a day from now.
+    """
 
     def __init__(self, context: Context, timings: Timings, tested_at: float) -> None:
         self._context, self._timings = context, timings
@@ -65,6 +69,7 @@ class Backups:
         self._current_at = time.time()
         """When the archiver was last seen to keep up."""
         self._backing_up_until = 0.0
+        """When the last full backup ended. While one runs, this is the time at which it will count as hung."""
         self._tests_for_active = False
         """Whether this standby runs the restore test, because the active guard lacks the secret key."""
         self._failures = dict.fromkeys(_REMEDIES, "")
@@ -105,6 +110,7 @@ class Backups:
             if self._context.has_target:
                 url = redact(self._context.backups.copy_url)
                 return [self._about_copy(alert, url) for alert in alerts[:1]]
+        # There is no second target. Reset the state, so that one that is added later does not start with alerts.
         self._current_at = now
         self.forget_failures(_REMEDIES)
         return []
@@ -114,6 +120,7 @@ class Backups:
         return replace(alert, id=COPY_FAILING, text=text)
 
     def _remedy(self, command: NextCommand) -> str:
+        """Return the command for an alert. For the second target, it gets --target if it takes that flag."""
         context = self._context
         with suppress(Problem):  # `doctor` reports invalid settings.
             if command in _FOR_ONE_TARGET and context.selects_copy and context.has_target:
@@ -136,7 +143,7 @@ class Backups:
         behind_s = self._timings.behind_s
         if archiver is not None:
             status, behind_s = archiver.status(), max(behind_s, _SEGMENTS_BEHIND * archiver.segment_s)
-            if archiver.is_standby:
+            if archiver.is_standby:  # another guard archives, so this one cannot lag and drops its old failures
                 self._current_at = now
                 self.forget_failures((_BACKUP, _VERIFICATION) if self._tests_for_active else _REMEDIES)
             elif status.works and status.behind_s < behind_s:
@@ -156,6 +163,7 @@ class Backups:
         self._failures.update({id: "" for id in ids if id in _REMEDIES})
 
     def _on_event(self, event: events.Event) -> None:
+        """Log an event of the archiver, and record or clear the failure of a backup or verification."""
         log_event(self._context, event)
         reason = problem_text(self._context.text, event.problem) if isinstance(event, events.Failure) else ""
         if isinstance(event, events.BackupStarted):
@@ -188,6 +196,7 @@ class Backups:
                 self._failures[_RESTORE_TEST], self.tested_at = "", now
 
     def _has_key_that_active_lacks(self) -> bool:
+        """Whether the backups are encrypted, and this guard can test restores while the active guard cannot."""
         settings = self._context.backups
         with suppress(Problem):
             if settings.recipients() and can_test_restores(settings):

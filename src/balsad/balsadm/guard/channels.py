@@ -46,8 +46,10 @@ class Channel:
     """One table of `guard.notify` in the cluster file."""
 
     command: tuple[str, ...] = ()
+    """The program and its arguments. If it is empty, the channel is a webhook."""
     webhook: str = ""
     form: str = Format.JSON
+    """The `Format` of the service that receives the webhook."""
     template: str = ""
     """The JSON body of a request, with placeholders such as `$text`. It replaces the body of `form`."""
     key: str = ""
@@ -70,7 +72,7 @@ class DeliveryError(Problem):
 
 
 def send(channel: Channel, message: Message, name: str = "-") -> None:
-    """`name` is the channel's name in the cluster file. Raises DeliveryError."""
+    """Send one message to a channel. `name` is the channel's name in the cluster file. Raises DeliveryError."""
     try:
         if channel.command:
             _run_command(channel.command, message)
@@ -82,7 +84,7 @@ def send(channel: Channel, message: Message, name: str = "-") -> None:
 
 
 def send_heartbeat(url: str) -> None:
-    """Raises DeliveryError."""
+    """GET the URL, to show an external monitor that the guard is running. Raises DeliveryError."""
     _request("guard-heartbeat", url, None)
 
 
@@ -117,6 +119,7 @@ def _run_command(command: tuple[str, ...], message: Message) -> None:
 
 
 def _call_webhook(channel: Channel, message: Message) -> None:
+    """POST the message in the channel's format. Raises DeliveryError, also for an error inside a 2xx response."""
     now = time.time()
     if channel.template:
         body = formats.fill_template(channel.template, message)

@@ -77,6 +77,12 @@ def serve(context: Context, channels: Mapping[str, Channel] | None = None, timin
 
 
 class Guard:
+    """The service of one cluster. It owns the components above, and `run` is its main loop.
+
+    A check produces *alerts*. A *symptom* is an alert that another one explains: it is not sent, but if it was sent
+    earlier, it stays open. The guard's *own* alerts are those about its backups, actions and configuration.
+    """
+
     def __init__(self, context: Context, settings: GuardSettings, timings: Timings) -> None:
         """Raises Problem if another guard of the cluster runs on this machine."""
         self._context, self._settings, self._timings = context, settings, timings
@@ -84,6 +90,8 @@ class Guard:
         self._log = Log(context)
         self._path = state.path_of(AlertState, self._name)
         self._lock = state.lock(self._path)
+        # `stored` has the open alerts (`troubles`) and the times of the last restore tests (`drilled`). `guard` is this
+        # guard's identity, `HOST:ID`.
         stored, guard = state.read(AlertState, self._path, self._log.problem), load_runner(self._lock)
         self._config = ConfigWatcher(context)
         self._upgrade = UpgradeWatcher(context)
@@ -98,6 +106,7 @@ class Guard:
         self._stop = threading.Event()
 
     def stop(self) -> None:
+        """Make `run` return, and begin no further action. The signal handlers call it."""
         self._stop.set()
         self._actions.stop()
 
@@ -161,16 +170,20 @@ class Guard:
         if self._stop.is_set():
             return False  # the signal has also ended `doctor`
         self._actions.check(checks.finding_keys(result))
+        # Drop the findings that work in progress causes or is about to fix.
         if self._actions.is_replacing:
             result = checks.without_replacement_steps(result)
         if self._backups.was_backing_up(result.now):
             result = checks.without_missing_backup(result)
         if self._copies.was_backing_up(result.now):
             result = checks.without_missing_copy(result)
+        # The guard rewrites a stale recovery sheet itself. `_refresh_sheet` raises this alert only if that fails.
         result = replace(result, found=[alert for alert in result.found if alert.id != STALE_SHEET])
         known = self._notifier.tracker.alerts
         result = self._with_own_alerts(checks.as_one_outage(result, known), known)
         result = with_prefixes(self._context, result, known)
+        # A new outage or full database is confirmed by probes at once, so that its alert need not wait for a second
+        # check.
         new_ids = {alert.id for alert in result.found} - {alert.id for alert in known}
         if new_ids & _PROBED and self._probe.confirms(self._stop):
             result = replace(result, confirmed=_PROBED)
@@ -241,6 +254,7 @@ class Guard:
         return []
 
     def _save(self, now: float) -> None:
+        """Write the state file, and the metrics file if one is configured. `now` is the time of the check."""
         try:
             alerts = self._notifier.tracker.alerts
             tested = {"drilled": self._backups.tested_at, "copy_drilled": self._copies.tested_at}
@@ -254,6 +268,7 @@ class Guard:
     # ---- configuration
 
     def _watch_config(self) -> None:
+        """Poll the cluster file and apply its changes, in the reload thread. An error that persists is logged once."""
         logged = ""
         while not self._stop.wait(_RELOAD_S):
             try:
@@ -268,6 +283,7 @@ class Guard:
             logged = text
 
     def _apply(self, configuration: Configuration) -> None:
+        """Switch to a changed configuration. The archivers restart only if their own settings have changed."""
         session = self._context.session
         previous, session.connection = session.connection, configuration.connection
         self._settings = configuration.settings

@@ -3,6 +3,8 @@
 Each channel has its own thread, so a slow one delays no other. Delivery is at least once: a message that was being
 sent when the guard was killed is sent again. A channel's messages are sent in order, except that a message which the
 destination rejects holds back only the later ones of the same incident.
+
+An *incident* is one alert with its escalation and its resolution. Their messages have the same `incident` field.
 """
 
 from __future__ import annotations
@@ -49,8 +51,10 @@ class _Lane:
         self.channel = channel
         self.pending: list[_Pending] = []
         self.not_before = 0.0
+        """The monotonic time before which nothing is sent, because of the rate limit or a failure of the channel."""
         self.outage: Outage | None = None
         self.is_closed = False
+        """Whether the lane's thread must end, because the channel was removed or the guard stops."""
 
     def next_message(self) -> tuple[_Pending | None, float]:
         """The message to send next, and the earliest time for it."""
@@ -125,6 +129,7 @@ class DeliveryQueue:
             self._changed.notify_all()
 
     def _work(self, lane: _Lane) -> None:
+        """Send the lane's messages until it is closed. This is the body of the lane's thread."""
         while (pending := self._wait_for_message(lane)) is not None:
             try:
                 send(lane.channel, pending.message, lane.name)
@@ -134,6 +139,7 @@ class DeliveryQueue:
                 self._finish(lane, pending, None)
 
     def _wait_for_message(self, lane: _Lane) -> _Pending | None:
+        """Block until a message of the lane is due, and return it. Returns None once the lane is closed."""
         with self._changed:
             while not lane.is_closed:
                 pending, due = lane.next_message()
@@ -157,6 +163,7 @@ class DeliveryQueue:
             else:
                 delay_s = min(self._retry_s_max, _RETRY_S_MIN * 2 ** min(pending.attempts, 16))
                 pending.attempts += 1
+                # A rejection delays only this message. Any other error delays the whole channel.
                 if error.is_rejected:
                     pending.not_before = now + delay_s
                 else:

@@ -40,7 +40,7 @@ class Timings:
     behind_s: float = 300.0
     """How long the archiver may lag, or a channel may fail, before an alert."""
     health_s: float = 120.0
-    """The cluster must be healthy this long after an action."""
+    """How long the guard waits for the cluster to become healthy after an action."""
     slow_leader_s: float = 300.0
     """How long the leader's disk must be slow before the leadership is moved."""
     fast_leader_s: float = 86400.0
@@ -195,6 +195,7 @@ def _have_members_changed(known: Mapping[str, str], versions: Mapping[str, str])
 
 
 def _is_lost(member: Member) -> bool:
+    """Whether a member that has run before is now corrupt, or is known to be down."""
     is_down = not member.responds and not member.is_foreign and not member.may_be_running
     return member.is_started and (is_down or member.is_corrupt)
 

@@ -63,16 +63,17 @@ class ActionRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Maintenance:
-    """A maintenance window. All times are the times at which something ends."""
+    """A maintenance window, which an operation opens so that no guard acts or alerts on its restarts."""
 
     operation: str
     owner: str
     """`HOST:ID` of the command that opened it."""
     until: float
+    """The Unix time at which the window ends."""
     members: Mapping[str, float] = field(default_factory=dict)
-    """Members whose restart is planned, by name."""
+    """Until when each member may be down for a planned restart, by name."""
     outage_until: float = 0.0
-    """The loss of the quorum is planned, too."""
+    """Until when the loss of the quorum is planned, too."""
     written: float = 0.0
     """When its command last showed that it runs."""
 
@@ -98,7 +99,12 @@ class LogState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """`act` is the action that begins, ends or is abandoned. A PAUSE with `maintenance` sets the window instead."""
+    """One event in the action log. `at` is its Unix time, and `by` names the guard, command or host that wrote it.
+
+    `act` is the action that begins, ends or is abandoned by a RESUME. `result` (a `Result`) and `detail` belong to
+    an END, and `until` to a PAUSE. A PAUSE with `maintenance` sets the window instead of the pause, and a RESUME
+    with it abandons that window.
+    """
 
     event: Event
     at: float
@@ -111,6 +117,7 @@ class Entry:
 
 
 def apply_entry(journal: LogState, entry: Entry) -> LogState:
+    """Return the state that follows from one more entry."""
     journal = replace(journal, number=journal.number + 1)
     if entry.event == Event.BEGIN:
         assert entry.act is not None and journal.open is None, "one action at a time"

@@ -2,6 +2,9 @@
 
 A pause suspends actions. A window also suspends alerts about the planned restarts. It expires by itself if its
 command is killed. Both are entries in the action log, so they apply to every guard that uses the same target.
+
+An *action* is a guard's automatic repair, and the *action log* is their shared record in the backup target. An open
+action or window is a *claim* on the cluster: while it is recent, another operation cannot open its window.
 """
 
 from __future__ import annotations
@@ -83,6 +86,7 @@ class Window:
         self._state = Maintenance(operation=operation, owner=self._owners[0], until=0)
         self._log: ActionLog | None = None
         self._is_skipped = False
+        """Whether the operation runs without a window, because none is needed or the target has failed."""
 
     def restarting(self, member: str, duration_s: float = 600.0, *, outage: bool = False) -> None:
         """Announce that this member may be down for `duration_s`, and that the previous one is back.
@@ -95,15 +99,17 @@ class Window:
         self._write(replace(state, outage_until=until) if outage else state)
 
     def open(self) -> None:
+        """Claim the cluster for `_OPENING_S`. Raises GuardBusyError if an action or another window has a claim."""
         self._write(replace(self._state, until=time.time() + _OPENING_S))
 
     def renew(self) -> None:
+        """Write the window again if that is due, so that the claim stays recent (see `_is_recent`)."""
         now = time.time()
         if now - self._state.written > TIMING.lock_ttl_s / 3:
             self._write(replace(self._state, until=max(self._state.until, now + _OPENING_S)))
 
     def close(self, *, has_succeeded: bool) -> None:
-        """After a failure, a member that is still down is reported at once."""
+        """End the window. After a success, restarts stay planned for `_GRACE_S`; after a failure, they end at once."""
         now, grace_s = time.time(), _GRACE_S if has_succeeded else 0.0
         try:
             self._write(replace(self._ending_at(now + grace_s), until=now))
@@ -144,6 +150,7 @@ class Window:
         context = self._context
         if context.flag("target"):
             return None  # the source of a restore, which may belong to another cluster
+        # The action log is found by the cluster's ID. If that is not recorded, only a serving member can supply it.
         if not known_cluster_id(context):
             cluster = connect(context.session, may_be_down=True)
             if not cluster.serving(cluster.client.endpoints):
@@ -156,6 +163,7 @@ class Window:
         return None if is_this_command else log
 
     def _refuse_if_busy(self, journal: LogState) -> None:
+        """Raise GuardBusyError if a guard's action or the window of another command has a recent claim."""
         texts, action, other = self._context.text, journal.open, journal.maintenance
         if action is not None and _is_recent(action.at):
             raise GuardBusyError(action_text(texts, action), action.host)

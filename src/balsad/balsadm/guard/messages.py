@@ -73,6 +73,7 @@ def _statement(texts: Texts, alert: Alert) -> str:
 
 
 def message_of(context: Context, notification: Notification) -> Message:
+    """Return a notification in the `json` format, without secrets. Each channel's body is derived from it."""
     text = printable(notification_text(context, notification))
     message: Message = redact_all(object_of(context.session.connection.title, notification, text))
     return message
@@ -93,6 +94,7 @@ def result_text(texts: Texts, action: ActionRecord, result: str) -> str:
 
 
 def reason_text(texts: Texts, reason: Reason) -> str:
+    """Format a `Reason`. Its fields `time` and `action` are stored raw, and are converted to text here."""
     fields = dict(reason.places)
     if isinstance(at := fields.get("time"), float):
         fields["time"] = format_local_time(at)
@@ -105,6 +107,7 @@ def reason_text(texts: Texts, reason: Reason) -> str:
 
 
 def entry_fields(texts: Texts, entry: Entry) -> dict[str, str]:
+    """Return an entry of the action log as fields for JSON output."""
     fields = {"time": format_local_time(entry.at), "event": str(entry.event), "host": _host(entry)}
     if entry.act is not None:
         fields |= {"action": entry.act.action, "about": entry.act.about, "reason": reason_text(texts, entry.act.why)}
@@ -113,6 +116,7 @@ def entry_fields(texts: Texts, entry: Entry) -> dict[str, str]:
 
 
 def entry_lines(texts: Texts, entries: Iterable[Entry]) -> list[str]:
+    """Return one line for each action, window, pause and resume. `entries` must be newest first."""
     return [f"{format_local_time(entry.at)}  {_host(entry)}  {_entry_text(texts, entry)}" for entry in _latest(entries)]
 
 
@@ -157,6 +161,7 @@ def _latest(entries: Iterable[Entry]) -> list[Entry]:
     latest: list[Entry] = []
     seen: set[object] = set()
     for entry in entries:
+        # An operator's pause or resume is a subject of its own, so it is always kept.
         subject: object = id(entry)
         if entry.act is not None and entry.event in (Event.BEGIN, Event.END):
             subject = entry.act.identity

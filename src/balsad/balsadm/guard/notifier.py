@@ -37,7 +37,11 @@ _FLUSH_S: Final = 5.0
 
 
 class Notifier:
-    """`process` is called by the main thread. `announce` and `set_channels` may be called by any thread."""
+    """Turns check results into queued messages.
+
+    `process` is called by the main thread. `announce` and `set_channels` may be called by any thread. `known` are
+    the alerts from the state file, and `guard` is this guard's `HOST:ID`.
+    """
 
     def __init__(
         self, context: Context, channels: Mapping[str, Channel], known: Iterable[Alert], guard: str, timings: Timings
@@ -50,6 +54,7 @@ class Notifier:
         self._target_call = _BoundedCall()
         self._heartbeat_call = _BoundedCall()
         self._has_claims = bool(self.tracker.alerts)
+        """Whether the target may still hold claims of this guard, which an empty set must then replace."""
         self._heartbeat_error = ""
 
     def set_channels(self, channels: Mapping[str, Channel]) -> None:
@@ -65,6 +70,7 @@ class Notifier:
         self._queue.add(self._messages([Notification(alert, name) for name in channels], channels))
 
     def process(self, result: CheckResult) -> None:
+        """Record a check, log and queue the notifications that are due, and publish this guard's claims."""
         channels = self._channels
         self.tracker.set_channels([LOG, *channels])
         due = self.tracker.record_check(replace(result, found=[*result.found, *self._channel_alerts()]))
@@ -92,6 +98,7 @@ class Notifier:
     # ---- failing channels
 
     def _long_outages(self) -> dict[str, DeliveryError]:
+        """Return the last error of each channel that has been failing for `Timings.behind_s`, by its name."""
         began_before = time.monotonic() - self._timings.behind_s
         return {name: outage.error for name, outage in self._queue.outages().items() if outage.since <= began_before}
 
@@ -135,6 +142,7 @@ class Notifier:
         claims = store.of_others(now)
 
         def is_claimed(item: Notification) -> bool:
+            # The log is this guard's own, and it must itself escalate or resolve what it has sent.
             if item.channel == LOG or item.channel in item.alert.told:
                 return False
             fingerprint = channels[item.channel].fingerprint
@@ -157,6 +165,7 @@ class Notifier:
             self._has_claims = bool(claims)
 
     def _claim_store(self) -> ClaimStore | None:
+        """Open the claims in the backup target. Returns None if the cluster's ID is not known. Raises Problem."""
         cluster_id = known_cluster_id(self._context)
         if not cluster_id:
             return None

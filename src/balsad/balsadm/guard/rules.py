@@ -56,7 +56,10 @@ class Policy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """`need` is why the action is needed, and `wait` is why it does not begin."""
+    """A rule's verdict on one action. `about` is a member's name, or empty for the whole cluster.
+
+    `need` is why the action is needed, and `wait` is why it does not begin. Each is None if there is no such reason.
+    """
 
     action: str
     about: str = ""
@@ -76,6 +79,8 @@ class Decision:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuleInputs:
+    """The inputs that the module's docstring lists. `journal` is None if the backup target is unreachable."""
+
     facts: ClusterView
     history: History
     policy: Policy
@@ -144,6 +149,7 @@ def needed(inputs: RuleInputs, action: str, need: Reason, about: str = "", revis
 
 
 def _blockers(inputs: RuleInputs, action: str, about: str) -> Iterator[Reason]:
+    """Yield the reasons why an action must wait. Only the first is used, so their order decides what is reported."""
     policy, journal = inputs.policy, inputs.journal
     if policy.host and policy.host != policy.machine:
         yield Reason("other-host", {"host": policy.host})
@@ -162,6 +168,7 @@ def _blockers(inputs: RuleInputs, action: str, about: str) -> Iterator[Reason]:
 
 
 def _journal_blockers(inputs: RuleInputs, journal: LogState, action: str, about: str) -> Iterator[Reason]:
+    """Yield what the action log forbids: a pause, a window, an open or failed action, or too short an interval."""
     now, window, running = inputs.now, journal.maintenance, journal.open
     if journal.paused_until > now:
         yield Reason("paused", {"time": journal.paused_until})
@@ -183,6 +190,7 @@ def _journal_blockers(inputs: RuleInputs, journal: LogState, action: str, about:
 
 
 def _cluster_blockers(inputs: RuleInputs) -> Iterator[Reason]:
+    """Yield the states in which no action is safe: an unfinished repair, no quorum, or members that are changing."""
     facts = inputs.facts
     if facts.repair:
         yield Reason("repair", {"repair": facts.repair})
@@ -214,6 +222,7 @@ def unhealthy_members(inputs: RuleInputs, _about: str) -> Iterator[Reason]:
 
 
 def _find_lost_members(inputs: RuleInputs) -> list[Decision]:
+    """Return a decision for each voter that is down or corrupt. One that may still serve others always waits."""
     decisions = []
     for voter in inputs.facts.voters:
         if since := inputs.history.lost.get(voter.id, 0.0):
@@ -229,6 +238,7 @@ def _find_lost_members(inputs: RuleInputs) -> list[Decision]:
 
 
 def _member_blockers(inputs: RuleInputs, name: str) -> Iterator[Reason]:
+    """Yield the reasons not to replace a lost member: the others are not healthy enough, or it may still come back."""
     facts, timings = inputs.facts, inputs.timings
     lost = next(voter for voter in facts.voters if voter.name == name and voter.id in inputs.history.lost)
     others = [voter for voter in facts.voters if voter is not lost]
@@ -269,6 +279,7 @@ def _find_fragmentation(inputs: RuleInputs) -> list[Decision]:
 
 
 def _find_old_revisions(inputs: RuleInputs) -> list[Decision]:
+    """Decide whether to compact at the revision of `Timings.keep_s` ago, unless another program compacts."""
     facts = inputs.facts
     if facts.compactor:
         return [Decision(action=COMPACTION, wait=Reason("compactor", {"who": facts.compactor}))]
