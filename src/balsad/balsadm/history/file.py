@@ -36,9 +36,10 @@ _REVISION_BYTES: Final = 17
 
 
 class FileState:
-    """The keys of a db file, at its newest revision or at an older one.
+    """The keys of a db file, at its newest revision or at an older one. It implements `State` (state.py).
 
-    `path` may be a stopped member's data dir, or a snapshot as another tool packed it.
+    `path` may be a stopped member's data dir, or a snapshot as another tool packed it. A `revision` of 0 selects the
+    newest. `_path` is the file as it is stored, and `_plain_path` is the db file after unpacking.
     """
 
     def __init__(self, path: str, revision: int = 0) -> None:
@@ -65,6 +66,7 @@ class FileState:
         self._prefix: bytes | None = None
 
     def _checked_revision(self, path: str, revision: int) -> int:
+        """Check that the file can be read at this revision, and return it, or the newest for 0. Raises Problem."""
         if os.path.isdir(path):
             refuse_running(path)
         if schema.KEY not in self._view.buckets:
@@ -98,6 +100,7 @@ class FileState:
         return state
 
     async def run(self, query: Callable[[], T]) -> T:
+        """Run a blocking query: through `offload` if that is set, and otherwise directly."""
         result: T = query() if self.offload is None else await self.offload(query)
         return result
 
@@ -116,6 +119,7 @@ class FileState:
         return await self.run(lambda: self._history(key, limit))
 
     def _keys(self, prefix: bytes) -> dict[bytes, int]:
+        """Return the mod revision of each key below a prefix, sorted by key. The last result is cached for `_load`."""
         if prefix == self._prefix:
             return self._mains
         self._mains, self._subs, self._prefix = {}, {}, None
@@ -134,6 +138,7 @@ class FileState:
         return self._mains
 
     def _load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
+        """Read those of the keys that exist. The file is scanned only if the cached listing does not cover them."""
         if not keys:
             return {}
         if self._prefix is None or not all(key.startswith(self._prefix) for key in keys):
@@ -143,6 +148,7 @@ class FileState:
             return {key: self._read(encode_revision(mains[key], subs.get(key, 0))) for key in keys if key in mains}
 
     def _history(self, key: bytes, limit: int) -> list[Version]:
+        """Return the last `limit` versions and deletions of a key, newest first."""
         with reading(self._path):
             rows = [row for row_key, row in self._scan_rows(key, whole=True) if row_key == key]
         # A compaction may temporarily leave rows that are no longer readable. Only the last is, if it is a put.
@@ -178,6 +184,8 @@ class FileState:
         """
         after = encode_revision(self.revision + 1, 0)
         needle = b"\x0a" + uvarint(len(prefix)) + prefix if whole else prefix
+        # `rows` holds a batch of row names, each followed by its value, from the offset `at`. `key_sizes` are the
+        # lengths of the row names, not of etcd's keys.
         for rows, at, key_sizes, value_sizes in self._view.batches(schema.KEY):
             if rows[at : at + _REVISION_BYTES] >= after:
                 return

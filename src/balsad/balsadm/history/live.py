@@ -30,7 +30,10 @@ COUNTED_KEYS_MAX: Final = 1_000_000
 
 
 class LiveState:
-    """The keys of a cluster at a revision: `await LiveState.at(client, 48211907)`."""
+    """The keys of a cluster at a revision: `await LiveState.at(client, key, 48211907)`.
+
+    It implements `State` (state.py), which documents `keys`, `load` and `history`.
+    """
 
     source = "cluster"
 
@@ -40,6 +43,7 @@ class LiveState:
         """When the cluster had this state; None if that is not known."""
         self._client = client
         self._ops = TXN_OPS
+        """The number of reads in one transaction. `_ranges` lowers it when the server refuses that many."""
 
     @classmethod
     async def at(cls, client: Client, about: bytes, revision: int = 0) -> LiveState:
@@ -100,6 +104,7 @@ class LiveState:
         return {kv.key for response in await self._ranges(requests) for kv in response.kvs}
 
     async def _ranges(self, wanted: Sequence[RangeRequest]) -> list[RangeResponse]:
+        """Run range requests in read-only transactions, and return their responses in the same order."""
         responses: list[RangeResponse] = []
         while len(responses) < len(wanted):
             requests = wanted[len(responses) : len(responses) + self._ops]
@@ -119,6 +124,7 @@ class LiveState:
     # ---- versions of a key
 
     async def history(self, key: bytes, limit: int) -> list[Version]:
+        """Return the last `limit` versions and deletions of a key, newest first, back to the last compaction."""
         versions: list[Version] = []
         oldest_readable = 0
         before = self.revision  # the next revision to read, going back in time
@@ -129,6 +135,8 @@ class LiveState:
                 before = kv.mod_revision - 1
                 if kv.version > 1 and before >= oldest_readable:
                     continue
+            # The key did not exist at `before`, or that is compacted. Search for a deletion that ended an earlier key
+            # of this name.
             oldest_readable = oldest_readable or await first_revision(self._client, key, self.revision)
             deleted = await self._deletion(key, oldest_readable, before)
             if not deleted:
@@ -138,6 +146,7 @@ class LiveState:
         return versions[:limit]
 
     async def _get(self, key: bytes, revision: int) -> KeyValue | None:
+        """Read a key at a revision. Returns None if it did not exist, or if the revision is compacted."""
         if revision < 1:
             return None
         try:
@@ -202,6 +211,7 @@ class LiveState:
 
         # Each count goes through all keys of the prefix, so a larger prefix is probed at fewer revisions.
         oldest = await first_revision(self._client, start, self.revision)
+        # If the keys were deleted and created again, the count was low just before the first key's creation.
         before_recreation = [kv.create_revision - 1 for kv in present.kvs if kv.create_revision > oldest]
         for revision in (*before_recreation, *_coarse_to_fine(oldest, self.revision)):
             await count(revision)
@@ -211,6 +221,7 @@ class LiveState:
         deletions: list[Deletion] = []
         for high, low in pairwise(sorted(counts, reverse=True)):
             if (before := counts[low]) > (after := counts[high]):
+                # The count begins to fall at `first`, and has reached its lower value at `last`.
                 first = await first_below(before, low, high)
                 last = first if counts[first] <= after else await first_below(after + 1, first, high)
                 deletions = merge_deletions([*deletions, Deletion(first, last, counts[first - 1] - counts[last])])
@@ -223,9 +234,8 @@ def _coarse_to_fine(first: int, last: int) -> list[int]:
     """The revisions of `_probe_revisions`, in an order in which any number of the first ones cover the whole range."""
     near, spread = _near_revisions(first, last), _spread_revisions(first, last)
     ordered = [first, last]
-    for power in range(
-        PROBES.bit_length(), -1, -1
-    ):  # each pass halves the stride; `near` is short, so it is soon complete
+    # Each pass halves the stride. `near` is short, so it is soon complete.
+    for power in range(PROBES.bit_length(), -1, -1):
         ordered += near[:: 1 << max(0, power - 7)] + spread[:: 1 << power]
     return list(dict.fromkeys(ordered))
 

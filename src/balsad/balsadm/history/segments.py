@@ -1,4 +1,8 @@
-"""History of a key from stored changes: its values and deletions with their times."""
+"""History of a key from stored changes: its values and deletions with their times.
+
+A *segment* is a file in the backup target with the changes of a range of revisions, and its *moments* relate those
+revisions to times. A `ChangeStore` reads the segments of one timeline. stored_versions.py uses this module.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +34,7 @@ class StoredChanges:
 
     def __init__(self) -> None:
         self._stores: dict[Segment, ChangeStore] = {}
+        """Each segment that is used, with the store from which it is read."""
         self._damaged: list[Segment] = []
 
     def add(self, store: ChangeStore, segments: Sequence[Segment], damaged: Sequence[Segment] = ()) -> bool:
@@ -64,6 +69,7 @@ class History:
     def versions(self, key: bytes, before: int, limit: int, is_late: Callable[[], bool]) -> Found:
         """The newest `limit` versions of a key below a revision. The search ends once `is_late()`. Raises Problem."""
         result = Found()
+        # This is how the key appears in an encoded KeyValue, so a segment without it need not be parsed.
         needle = b"\x0a" + uvarint(len(key)) + key
         wanted = [segment for segment in self._segments if segment.first < before]
         for segment, data in self._store.read_all(wanted):

@@ -43,14 +43,14 @@ class AuditFilter:
     key: bytes = b""
     prefix: bytes = b""
     user: str = ""
-    """Or the name in the certificate."""
+    """A user's name, or the name in the client's certificate."""
     address: str = ""
     """An address with its port or without."""
     call: str = ""
-    """A part of its name, in any case."""
+    """A part of the name of the call, such as `put`. Case is ignored."""
     since: str = ""
     until: str = ""
-    """As entries have them: `2026-12-23T12:40:01.123Z`."""
+    """`since` is inclusive and `until` is exclusive. Both are in the entries' format: `2026-12-23T12:40:01.123Z`."""
     refused: bool = False
     """Only requests that failed."""
 
@@ -80,6 +80,7 @@ class AuditFilter:
         return self._touches(entry) if self.key or self.prefix else True
 
     def _touches(self, entry: Entry) -> bool:
+        """Whether any key range of the entry includes the filter's key, or overlaps its prefix."""
         if self.key:
             return any(first <= self.key < end for first, end in ranges(entry))
         stop = _end(prefix_end(self.prefix))
@@ -116,6 +117,7 @@ _AFTER_ALL_KEYS: Final = cast(bytes, _AfterAllKeys())
 
 
 def _end(range_end: bytes) -> bytes:
+    """Convert a `range_end` to a bound that can be compared. In etcd's API, a zero byte means that there is none."""
     return _AFTER_ALL_KEYS if range_end == b"\0" else range_end
 
 
@@ -146,7 +148,7 @@ def ranges(entry: Entry) -> Iterator[tuple[bytes, bytes]]:
 
 
 def bytes_of(value: object) -> bytes:
-    """A key as an entry has it."""
+    """Decode a key of an entry, which is either a string or an object with the field `base64`."""
     return base64.b64decode(value["base64"]) if isinstance(value, dict) else str(value).encode("utf-8", "surrogatepass")
 
 
@@ -169,6 +171,7 @@ def files_of(path: str) -> list[Path]:
 
 
 def _escaped(text: str) -> str:
+    """Escape the characters that are special in a glob pattern."""
     return re.sub(r"([*?[])", r"[\1]", text)
 
 
@@ -180,6 +183,7 @@ def search(paths: Sequence[str], wanted: AuditFilter, *, limit: int = 0, newest_
 
 
 def _search_log(files: Sequence[Path], wanted: AuditFilter, limit: int, newest_first: bool) -> Iterator[Entry]:
+    """Yield the matching entries of one member's log. `files` are newest first; a `limit` of 0 means none."""
     for path in files if newest_first else files[::-1]:
         rotated = _ROTATED.search(path.name.removesuffix(".gz").removesuffix(files[0].suffix))
         if rotated is not None and wanted.since:

@@ -81,7 +81,7 @@ class Past:
         self._hashes = array("q")
 
     def add(self, revision: int, key: bytes, packed: bytes | None) -> None:
-        """`packed` is None for a deletion."""
+        """Record one write. `packed` comes from `pack_entry`, and is None for a deletion."""
         self._revisions.append(revision)
         self._hashes.append(hash((key, packed)))
 
@@ -109,6 +109,7 @@ class KeySet:
     roles: frozenset[str] | None = None
     leases: frozenset[int] | None = None
     past: Past | None = field(default=None, compare=False, repr=False)
+    """The earlier writes that its file still has; None if they are not known."""
 
     def digest(self) -> int:
         """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
@@ -188,12 +189,14 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
 
     `unshared` has revisions at which the two are already known to differ.
     """
+    # `limit` is the last revision that the sides can have shared, by all the evidence of differences.
     once_identical, refuted = _search_pasts(ours, theirs)
     bounds = [revision - 1 for revision in (*unshared, *refuted)]
     limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
     common = _common_revision(ours, theirs, limit, once_identical)
     if common is not None and _precedes_kubernetes(common, ours, theirs):
         common = None
+    # Both calls add to `conflicts`.
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
@@ -246,6 +249,7 @@ def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entr
 
 
 def _continues(later: KeySet, earlier: KeySet) -> bool:
+    """Whether `later` can be a later state of `earlier`, by the first table above."""
     if later.revision == earlier.revision:
         return later.entries == earlier.entries
     if later.revision < earlier.revision:
@@ -375,7 +379,7 @@ def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
 
 
 def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[bytes]) -> Side:
-    """Classify the keys of one side. Those that both sides have changed are added to `conflicts`."""
+    """Classify the keys of one side by the second table above. Conflicts are added to `conflicts`."""
     own, rewritten, further = [], [], []
     for key, entry, other_entry in _differing(side, other):
         if other_entry is None:

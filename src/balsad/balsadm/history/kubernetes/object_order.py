@@ -36,6 +36,7 @@ class Need:
 
     @property
     def is_planned(self) -> bool:
+        """Whether the needed object will exist only once the plan has written it."""
         return self.is_met and self.create_revision is None
 
 
@@ -54,6 +55,7 @@ class PlannedObject:
     uid: str | None = None
     needs: Sequence[Need] = ()
     has_owner: bool = False
+    """Whether its value has owner references."""
 
 
 class Stage(IntEnum):
@@ -66,13 +68,18 @@ class Stage(IntEnum):
     ENCRYPTED_WORKLOADS = auto()
     ENCRYPTED = auto()
     MAINTAINED = auto()
+    """The kinds, other than pods, that Kubernetes itself creates and replaces."""
     PODS = auto()
     NEW_NAMESPACES = auto()
     """Until a namespace exists, no controller can create an object in it before the old one is back."""
 
 
 def find_stranded(objects: Iterable[PlannedObject], unwritten: Container[bytes]) -> dict[bytes, bytes]:
-    """The objects that must be left out, each with the one that it lacks."""
+    """The objects that must be left out, each with the one that it lacks.
+
+    An object is *stranded* if a need is not met, or is an object that is itself stranded or in `unwritten`.
+    `unwritten` are the keys of planned objects that were skipped; they are not part of the result.
+    """
     dependents: dict[bytes, list[bytes]] = {}
     pending = []
     for obj in objects:
@@ -90,7 +97,12 @@ def find_stranded(objects: Iterable[PlannedObject], unwritten: Container[bytes])
 
 
 def write_order(objects: Mapping[bytes, PlannedObject]) -> list[list[list[bytes]]]:
-    """The rounds of writes, each with its families. No object may be stranded."""
+    """The rounds of writes, each with its families. No object may be stranded.
+
+    A family is a list of keys, owners first. A round is identified by its stage and a depth. Families have depth 0.
+    A *follower* is an object that Kubernetes replaces by itself and that no family needs. Its depth is the length of
+    its chain of planned owners, so that it is written after them.
+    """
     rounds: dict[tuple[Stage, int], list[list[bytes]]] = {}
     stages: dict[bytes, Stage] = {}
     followers = []
@@ -137,7 +149,7 @@ def _families(objects: Mapping[bytes, PlannedObject]) -> list[list[bytes]]:
 
 
 def _family_stage(stages: Sequence[Stage]) -> Stage:
-    """Claims go first, unless a member has a reason to wait."""
+    """Return the stage of a family from those of its objects: the earliest, unless one must come after CONTENTS."""
     return max(stages) if max(stages) > Stage.CONTENTS else min(stages)
 
 

@@ -28,6 +28,8 @@ from balsad.errors import PermissionDeniedError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ObjectPlan:
+    """What `ObjectPlanner` has decided about the objects of a plan. All mappings are by the object's key."""
+
     layout: ObjectLayout
     objects: Mapping[bytes, PlannedObject]
     """Those that are written."""
@@ -78,10 +80,12 @@ class ClaimIndex:
         self._state = state
         self._layout = layout
         self._roots: set[bytes] = set()
+        """The prefixes whose claims have been indexed."""
         self._claims: dict[bytes, list[tuple[str, bytes]]] = {}
         """By the key of each StatefulSet that the name could mean: the template, and the claim."""
 
     async def claims_of(self, key: bytes, links: Links | None) -> list[bytes]:
+        """Return the keys of a StatefulSet's claims. If its `links` are unreadable, any template name matches."""
         prefix = self._layout.related_key(key, CLAIMS) + b"/"
         if prefix not in self._roots:
             for claim in await self._state.keys(prefix):
@@ -97,23 +101,30 @@ class ClaimIndex:
 
 
 class ObjectPlanner:
-    """Takes the writes from the state `old` page by page, and keeps none of their values."""
+    """Builds an `ObjectPlan`: call `add` for each page of writes, and then `plan`. It keeps none of the values.
+
+    The writes come from the state `old`. *Live* means as the running cluster has it now.
+    """
 
     def __init__(self, client: Client, old: State, layout: ObjectLayout) -> None:
         self._client = client
         self._layout = layout
         self._old_claims = ClaimIndex(old, layout)
         self._objects: dict[bytes, PlannedObject] = {}
+        """The objects that the plan puts. `_links` has the links of their old values."""
         self._links: dict[bytes, Links | None] = {}
         self._deleted: set[bytes] = set()
+        """The keys of the objects that the plan deletes."""
         self._unchecked: set[bytes] = set()
+        """The keys of the objects whose owners could not be determined."""
         self._unserved: dict[bytes, Owner] = {}
+        # The caches of `_read`, `_directories_of` and `_definitions_of`.
         self._live: dict[bytes, tuple[int, Links | None] | None] = {}
         self._group_directories: dict[bytes, list[str]] = {}
         self._definition_keys: dict[bytes, set[bytes]] = {}
 
     def add(self, steps: Iterable[KeyWrite]) -> None:
-        """Keys that are no objects are ignored."""
+        """Record a page of writes. Keys that are not Kubernetes objects are ignored."""
         for step in steps:
             if (directory := self._layout.directory(step.key)) is None:
                 continue
@@ -134,6 +145,7 @@ class ObjectPlanner:
             )
 
     async def plan(self) -> ObjectPlan:
+        """Read from the cluster what each object needs, and leave out those that cannot be written safely."""
         claim_owners: dict[bytes, bytes] = {}
         with suppress(PermissionDeniedError):
             claim_owners = await self._find_claim_owners()
@@ -167,6 +179,7 @@ class ObjectPlanner:
             needs += [await self._locate(claim, None) for claim in await self._old_claims.claims_of(obj.key, links)]
         if obj.directory == VOLUMES and links and links.claim:
             claim = await self._locate(self._layout.related_key(obj.key, CLAIMS, links.claim), links.claim_uid)
+            # A volume that is retained without its claim loses nothing, so it is written even if the claim is gone.
             if claim.is_met or not links.is_retained:
                 needs.append(claim)
         return needs
@@ -182,6 +195,7 @@ class ObjectPlanner:
             candidates += [replace(await self._locate(other, owner.uid), is_owner=True) for other in keys]
         if met := [need for need in candidates if need.is_met]:
             return met
+        # No owner will exist. The object is still safe if the garbage collector cannot find that out.
         lookups = [await self._look_up(key, owner) for owner in owners]
         if Lookup.IMPOSSIBLE in lookups:
             return []
@@ -217,6 +231,7 @@ class ObjectPlanner:
         return definitions
 
     def _api_service(self, key: bytes, owner: Owner) -> bytes:
+        """Return the key of the APIService that registers the owner's group and version. `key` supplies the root."""
         return self._layout.related_key(key, likely_directory("apiservice"), f"{owner.version}.{owner.group}")
 
     async def _locate(self, key: bytes, uid: str | None) -> Need:
@@ -252,6 +267,7 @@ class ObjectPlanner:
         return list(dict.fromkeys(keys))
 
     async def _directories_of(self, key: bytes, group: str) -> list[str]:
+        """Return the directories of a custom group's kinds that have objects in the cluster or in the plan."""
         prefix = self._layout.related_key(key, group) + b"/"
         if prefix not in self._group_directories:
             keys = [*await self._list(prefix), *(other for other in self._objects if other.startswith(prefix))]
@@ -299,9 +315,11 @@ class ObjectPlanner:
         return uids
 
     async def _list(self, prefix: bytes) -> Iterable[bytes]:
+        """Return the keys that the cluster now has below a prefix."""
         return await (await LiveState.at(self._client, prefix)).keys(prefix)
 
     async def _live_links(self, key: bytes) -> Links | None:
+        """Return the links of an object in the cluster; None if it is absent or unreadable."""
         live = await self._read(key)
         return live[1] if live else None
 

@@ -66,19 +66,24 @@ class _Turn(IntEnum):
 
 
 class ObjectWriter:
-    """Records its work in the outcome of `writer`."""
+    """Executes an `ObjectPlan`: call `write`, and then `verify`. It records its work in the outcome of `writer`."""
 
     def __init__(self, writer: KeyWriter, plan: ObjectPlan) -> None:
         self._writer = writer
         self._client = writer.client
         self._layout = plan.layout
+        # The orphans lose their owner references for good, because Kubernetes does not serve their owner's kind.
         self._objects, self._orphans = plan.objects, plan.unserved.keys()
         self._outcome = writer.outcome
         self._skipped: set[bytes] = set()
+        """The keys that are not written after all, because they have changed or lack an object that they need."""
         self._terminating: set[bytes] = set()
+        """The keys whose old value is marked for deletion, so that `verify` does not expect them to stay."""
         self._detached: list[KeyWrite] = []
+        """The complete writes of the objects that this round has written without their owner references."""
 
     async def write(self, load: Loader) -> None:
+        """Write round by round. Between rounds, wait for the controllers if needed, and attach the detached objects."""
         rounds = write_order(self._objects)
         needed = {need.key for obj in self._objects.values() for need in obj.needs if need.is_owner}
         for families in rounds:
@@ -93,6 +98,7 @@ class ObjectWriter:
             self._writer.raise_if_stopping()  # only now, so that no object stays detached
 
     async def _write_page(self, families: Sequence[list[bytes]], load: Loader) -> None:
+        """Load the values of some families and write them concurrently, at no more than `WRITES_PER_S`."""
         loop, keys = self._client.loop, sorted(key for family in families for key in family)
         due = loop.time() + len(keys) / WRITES_PER_S
         steps = {step.key: step for step in await load(keys)}
@@ -114,6 +120,7 @@ class ObjectWriter:
             self._outcome.vanished += [key for key in keys if key not in kvs or not self._is_restored(kvs[key])]
 
     def _is_restored(self, kv: KeyValue) -> bool:
+        """Whether the cluster's object is the planned one and is not being deleted. An unreadable one counts."""
         links = read_links(kv.value)
         return links is None or (not links.is_terminating and self._objects[kv.key].uid in (None, links.uid))
 
@@ -134,6 +141,7 @@ class ObjectWriter:
                 return
 
     def _has_owned_owner(self, key: bytes, family: Sequence[KeyWrite]) -> bool:
+        """Whether the first row of the table above applies to an object of this family."""
         return len(family) > 1 and any(self._objects[owner].has_owner for owner in planned_owners(self._objects, key))
 
     async def _write_one_by_one(self, steps: Sequence[KeyWrite]) -> None:
@@ -190,11 +198,13 @@ class ObjectWriter:
         return [step for step in steps if step.key not in self._skipped]
 
     def _skip(self, keys: Sequence[bytes]) -> None:
+        """Give up objects that have changed since the plan, and record them in the outcome."""
         self._skipped.update(keys)
         self._outcome.replaced += filter(self._is_replaceable, keys)
         self._outcome.changed += [key for key in keys if not self._is_replaceable(key)]
 
     def _strand(self, stranded: dict[bytes, bytes]) -> None:
+        """Give up objects, each mapped to the key that it lacks, and record them in the outcome."""
         self._skipped.update(stranded)
         self._outcome.replaced += filter(self._is_replaceable, stranded)
         self._outcome.stranded.update(item for item in stranded.items() if not self._is_replaceable(item[0]))
@@ -217,13 +227,14 @@ class ObjectWriter:
             if not all(key in kvs and key not in self._skipped for key in owners):
                 return  # it is safer without an owner
             if not await self._writer.write([replace(step, guard=kvs[step.key].mod_revision)]):
-                return
+                return  # it was written: `write` returns the keys that had changed
         self._outcome.changed.append(step.key)
 
     async def _read(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
         return await (await LiveState.at(self._client, keys[0])).load(keys)
 
     async def _wait_for_controllers(self, seconds: float) -> None:
+        """Sleep, unless it is certain that no API server has used this data."""
         if any([await has_api_server(self._client, root) is not False for root in self._layout.roots]):
             await sleep(self._client.loop, seconds)
 

@@ -116,6 +116,7 @@ def below(root: str, *names: str) -> bytes:
 
 
 async def _objects(state: State, root: str, keys: Iterable[bytes], kind: str = "") -> list[Object]:
+    """Turn keys into objects, only those of `kind` if that is given. One value of each directory supplies its kind."""
     directories: dict[str, list[bytes]] = {}
     for key in keys:
         directory, _, name = directory_of(key.decode(errors="replace"), root)
@@ -184,6 +185,7 @@ def _singular(wanted: str) -> str:
 
 
 def _forms(singular: str) -> tuple[str, ...]:
+    """Return the singular and each plural that it might have."""
     return (singular, singular + "s", singular + "es", singular[:-1] + "ies")
 
 

@@ -48,6 +48,7 @@ def refuse_running(path: str) -> None:
 
 
 def is_running(path: str) -> bool:
+    """Whether a process holds the lock on the data dir's db file, as a running etcd does."""
     db = os.path.join(member_dir(path) or path, "snap", "db")
     if not os.path.isfile(db):
         return False
@@ -84,7 +85,10 @@ def member_around(db_file: str) -> str | None:
 
 @contextmanager
 def db_of_data_dir(path: str, name: str = "", *, may_lack_end: bool = False) -> Iterator[str]:
-    """A db file with everything that a stopped member has; `name` is what the user called it. Raises Problem."""
+    """A db file with everything that a stopped member has; `name` is what the user called it. Raises Problem.
+
+    The file is temporary. It is refused if any write is lost; `may_lack_end` accepts the loss of the last writes.
+    """
     from balsad.balsadm.history.wal_replay.salvage import salvage_all
 
     refuse_running(path)

@@ -154,6 +154,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
 
 
 def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
+    """Find the restore point of a time. Raises Problem, such as when no backup is old enough."""
     backups = source.history.backups
     if not backups and not source.history.unassigned_manifests:
         raise Problem("no-moment-ever", code=USAGE, time=_local(at))
@@ -214,7 +215,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
             path, is_db_named = member, True
     if os.path.isdir(path) and member_dir(path) is not None:
         refuse_running(path)
-        if (count := log_ahead(path)) != 0:
+        if (count := log_ahead(path)) != 0:  # None means that the log is damaged
             try:
                 path = files.enter_context(db_of_data_dir(path))
                 if count:
@@ -233,6 +234,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
 
 
 def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) -> State:
+    """Open `backup:NAME@REVISION`. A `revision` of 0 means that none was given. Raises Problem."""
     targets = load_targets(sources.backups, name, scope=RESTORABLE)
     request = replace(request_for(sources, name), revision=revision, needs_users=False)
     return from_backups(sources, targets, request, partial(_stored_state, files))
@@ -265,7 +267,10 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
 
 
 def continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:
-    """The targets that respond quickly, and from whose backups the running cluster has not diverged."""
+    """The targets that respond quickly, and from whose backups the running cluster has not diverged.
+
+    Returns None if there is no such target. With `needs_segments`, a target that has only full backups is left out.
+    """
     try:
         targets = load_targets(sources.backups, scope=RESTORABLE, patient=False)
     except Problem:

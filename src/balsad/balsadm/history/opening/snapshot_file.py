@@ -6,6 +6,8 @@
 
 A file is recognized by its first bytes, never by its name. An archive may also hold a whole data dir, whose WAL is then
 applied.
+
+In this module, `given` is the path as the user wrote it. It appears in messages in place of temporary files.
 """
 
 from __future__ import annotations
@@ -195,6 +197,7 @@ def may_be_snapshot(head: bytes) -> bool:
 
 
 def _kind(head: bytes) -> str:
+    """Return the kind of a file from its first bytes: `db`, an archive, a compression, a refused kind, or empty."""
     if head[_BOLT_AT : _BOLT_AT + 4] == _BOLT_MAGIC:
         return "db"
     if head.startswith(b"PK\x03\x04"):
@@ -238,6 +241,7 @@ def _extract(packed: IO[bytes], kind: str, target: str, given: str) -> None:
         else:
             open_file, names = archive.extractfile, [entry.name for entry in archive if entry.isfile()]
         chosen = _only_snapshot(open_file, list(dict.fromkeys(names)), given)
+        # If the db is part of a data dir with a WAL, extract all of the member's files. Otherwise the db is enough.
         member = chosen.removesuffix("snap/db")
         files = [name for name in names if name.startswith(member) and _MEMBER_FILE.fullmatch(name, len(member))]
         if not any(name.endswith(".wal") for name in files):

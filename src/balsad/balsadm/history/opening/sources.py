@@ -3,6 +3,9 @@
 `opened_source` is the entry point. For a restore point, `BackupSource` asks the resolver (backup/restore_points) for
 the files, and builds the db from them. If one is damaged or was merged meanwhile, it resolves the request again.
 A `Refusal` means that the requested point cannot be delivered exactly; it carries the nearest one.
+
+A *timeline* is one unbroken history of the cluster; a restore begins a new one. A *segment* is a file of stored
+changes. A point's *chain* is a full backup, its *base*, and the segments that lead from there to the point.
 """
 
 from __future__ import annotations
@@ -91,6 +94,8 @@ class Sources:
 
 @dataclass(frozen=True, slots=True)
 class _LiveCluster:
+    """What the running cluster shows now, compared with the current timeline of the backups."""
+
     observation: Observation
     is_replaced: bool
     """Whether it provably has another history than the current timeline, as after a restore."""
@@ -108,12 +113,14 @@ class BackupSource:
     readable_key: bytes = b""
     """A key that the command has read from the running cluster; empty if it has not."""
     _is_damage_confirmed: bool = False
+    """Whether `_notice_repairs` has already read the damaged files again. It does so only once."""
 
     @classmethod
     def of(cls, sources: Sources, target: TargetHistory) -> BackupSource:
         return cls(replace(sources, backups=target.settings), target.archive, target.history)
 
     def store_of(self, stored: StoredTimeline) -> ChangeStore:
+        """Open the segments of a timeline."""
         return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
 
     def resolve(self, request: Request) -> ExactPoint:
@@ -149,6 +156,7 @@ class BackupSource:
         return True
 
     def _resolve_stored(self, request: Request) -> ExactPoint:
+        """Run the resolver on `history`, and again each time that a segment turns out to be gone or damaged."""
         reloads = 0
         while True:
             try:
@@ -169,6 +177,8 @@ class BackupSource:
         live, point = self._read_cluster(), refusal.alternative
         if live is not None and not live.is_replaced:
             self._wait_for_archiver(live.observation.revision)
+        # An observation says that the cluster had a revision at a time. One after the requested time can show that
+        # nothing was written in between, so collect them and resolve again.
         *earlier, current = self.history.timelines
         seen = list(current.observations)
         if not seen and current.segments_end and (complete_ms := self.store_of(current).complete_ms()):
@@ -183,6 +193,7 @@ class BackupSource:
         except UnconfirmedTimeError:
             if live is None or point is None or not live.is_replaced:
                 raise
+        # The cluster has another history by now, so nothing can confirm the time. Offer the last known point.
         fields = {"timeline": current.label, "revision": point.revision, "time": time_text(point.time_ms)}
         raise Refusal("time-after-timeline", point, **fields)
 
@@ -220,6 +231,7 @@ class BackupSource:
         return _LiveCluster(Observation(now_ms, revision, auth), is_replaced=is_replaced, is_proved=is_proved)
 
     def _moments(self, stored: StoredTimeline, segment: Segment) -> Sequence[Moment]:
+        """Read the records of a segment that relate its revisions to times."""
         return self.store_of(stored).moments(segment)
 
     def time_of(self, point: RestorePoint) -> int:
@@ -288,7 +300,7 @@ class BackupSource:
 
         is_backup = point.revision == point.chain.base.revision
         if is_backup and request.backup and request.time_ms is None:
-            return
+            return  # a full backup that is requested by name keeps its own leases
         output, store = self.sources.output, self.store_of(point.stored)
         stored_lists = read_lists(store, point, lambda name: output.add_note("restore.lease-lists-unread", name=name))
         lists = nearest_lists(stored_lists, point.chain, request.time_ms)
@@ -334,6 +346,7 @@ class BackupSource:
         return relisted.without(backups=(), segments=stored.damaged_segments)
 
     def _exclude(self, backups: Sequence[str], segments: Sequence[Segment]) -> None:
+        """Remove full backups, by name, and segments from `history`, so that the resolver no longer chooses them."""
         timelines = tuple(stored.without(backups, segments) for stored in self.history.timelines)
         self.history = replace(self.history, timelines=timelines)
 
@@ -370,6 +383,8 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class OpenedSource:
+    """The result of `opened_source`. `description` is for messages; `point` is set only for a restore point."""
+
     path: str
     """Of its db file."""
     name: str
@@ -386,7 +401,7 @@ class OpenedSource:
         return read_v2(data_dir) if (data_dir := data_dir_of(self.path)) else self.stored_v2
 
     def open_state(self) -> FileState:
-        """Raises Problem."""
+        """Open the db file to read its keys. The caller closes the result. Raises Problem."""
         state = FileState(self.path)
         state.name, state.time_s = self.name, self.time_s
         return state
@@ -462,6 +477,7 @@ def is_file(given: str) -> bool:
 
 @contextmanager
 def _checked_file(name: str) -> Iterator[str]:
+    """Yield the plain db file in a snapshot, after checking that it opens and matches its checksum. Raises Problem."""
     file = db_path(name)
     with opened_snapshot(file) as path:
         with reading(name):

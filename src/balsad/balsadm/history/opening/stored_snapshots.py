@@ -38,7 +38,7 @@ _NOT_A_SNAPSHOT: Final = re.compile(r"(\.(json|part|tmp)|(^|/)Incr-[^/]*|\.log(\
 _SNAPSHOT: Final = re.compile(r"\.(db|snap|snapshot|gz|tgz|zip|xz|zst|bz2|tar)$")
 """Such a file counts whatever it contains: one that a failing job left empty must fail its check, not be skipped."""
 _BACKUP_NAME: Final = re.compile(r"latest|(latest|\d[\dTZ-]*)?@\d+|")
-"""A plain time may name a file too: a backup of that name would be a directory."""
+"""The names that can only mean balsadm's own backups. A plain time is not among them: it may name a file too."""
 _ARCHIVE: Final = re.compile(r"\.(zip|tgz|tar(\.\w+)?)$")
 
 
@@ -84,6 +84,7 @@ def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Reporter) -> St
 
 
 def _is_other_archive(snapshot: StoredSnapshot, output: Reporter) -> bool:
+    """Whether the file is an archive with no snapshot inside. This may download and unpack it."""
     if not _ARCHIVE.search(snapshot.item.name):
         return False
     with local_file(snapshot, output) as path:
@@ -129,6 +130,7 @@ def _access(settings: BackupSettings, url: str) -> dict[str, object]:
 
 
 def _find(target: Target, name: str) -> StoredSnapshot | None:
+    """Return the file with exactly this name in a target, or None."""
     return next((StoredSnapshot(target, item) for item in target.list(name) if item.name == name), None)
 
 

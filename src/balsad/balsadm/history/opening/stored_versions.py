@@ -1,4 +1,8 @@
-"""Completes a running cluster's history from the continuous backup: the times of changes, and compacted versions."""
+"""Completes a running cluster's history from the continuous backup: the times of changes, and compacted versions.
+
+A *segment* is a file of stored changes in a backup target. In the functions below, `found` is what the running
+cluster itself has returned. A search that reaches `LOOK_BACK_S` ends with a note about how far back it got.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +47,10 @@ def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T
 
 
 def _list_and_search(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
+    """Make one attempt of `search_segments`, with a fresh listing of the targets. Raises Problem.
+
+    A target is left out if it ends on a timeline that the newest target shows to be abandoned.
+    """
     targets = continued_targets(sources, needs_segments=True)
     if targets is None:
         return None
@@ -72,7 +80,10 @@ def _search_in(
     search: Callable[[StoredChanges], T],
     problems: dict[str, Problem],
 ) -> T:
-    """A later target supplies only the revisions that the earlier ones lack. Raises Problem."""
+    """Combine the segments of these targets, run `search` on them, and report the targets that were used.
+
+    A later target supplies only the revisions that the earlier ones lack. Raises Problem.
+    """
     changes, used = StoredChanges(), []
     for target in targets:
         source = BackupSource.of(sources, target)
@@ -115,6 +126,7 @@ def with_stored_deletions(
             if ended_ms:
                 sources.output.add_note("past.looked-back", time=time_text(ended_ms))
                 break
+        # The cluster's own result wins where both have found a deletion.
         others = [other for other in archived if not any(live.first <= other.first <= live.last for live in found)]
         deletions[:] = merge_deletions([*found, *others])[:limit]
         for history in histories:
@@ -139,7 +151,7 @@ def with_stored_versions(
 
     def search(changes: StoredChanges) -> None:
         deadline = time.monotonic() + LOOK_BACK_S
-        versions[:] = found
+        versions[:] = found  # the search may be repeated after a failure
         for store, segments in changes.runs():
             history = History(store, segments)
             if len(versions) < limit and time.monotonic() < deadline:

@@ -47,6 +47,8 @@ _END_UNKNOWN: Final = (
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
+    """A target that may serve the request."""
+
     target: TargetHistory
     request: Request
     """With this target's own backup name and timeline."""
@@ -92,6 +94,7 @@ def _is_end(request: Request) -> bool:
 
 
 def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
+    """Apply the table above. Returns the targets in the order in which they are tried."""
     if request.backup:
         return _by_name(targets, request)
     if request.timeline:
@@ -137,6 +140,10 @@ def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candid
 
 
 def _by_timeline(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
+    """Return the first target that has the requested timeline, and the others that have the same history.
+
+    Each target has a label of its own for that history, which its candidate's request gets.
+    """
     selected: dict[TargetHistory, StoredTimeline] = {}
     for owner in targets:
         with suppress(TimelineMissing):
@@ -160,6 +167,8 @@ def _refuse_emptied(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
         outcome = _outcome(other.target, other.request)
         if other is candidate or not isinstance(outcome, EmptiedClusterError) or outcome.alternative is None:
             continue
+        # `other` refuses because the cluster was emptied. That also applies to `candidate` if it has the same cluster,
+        # has not regained the earlier revision or is no newer, and has not abandoned that timeline.
         own, emptied = latest_timeline(candidate.target.history), latest_timeline(other.target.history)
         is_same = own.timeline.cluster_id == emptied.timeline.cluster_id
         is_shorter = own.reached < outcome.alternative.revision or not other.is_outdated
@@ -204,12 +213,13 @@ def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: 
 
 
 def _mention_other_points(output: Reporter, url: str) -> None:
+    """Print the command that lists the restore points of a target that does not serve the request."""
     command = output.advice(balsadm("backup list", "--target", url))
     output.note_once("restore.target-older", url=url, command=command)
 
 
 def _offered_revision(problem: Problem) -> int:
-    """-1 for a problem that is no refusal."""
+    """Rank a problem by the revision of its alternative: 0 for a refusal without one, and -1 for any other problem."""
     if not isinstance(problem, Refusal):
         return -1
     return problem.alternative.revision if problem.alternative else 0

@@ -24,6 +24,8 @@ from balsad.server.v2store.store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store
 
 @dataclass(frozen=True, slots=True)
 class V2State:
+    """The contents of a v2 store, as a value. `V2State()` is an empty one."""
+
     saved: bytes = b""
     """The tree as in a .snap file; empty if clients have stored nothing in it."""
     is_complete: bool = True
@@ -43,10 +45,11 @@ class V2State:
         return KeySet(tree.current_index, entries)
 
     def client_values(self) -> dict[bytes, bytes]:
+        """Return the values by key, without the cluster's own records and the store's internal prefix for keys."""
         return {_encoded(path.removeprefix(KEYS_NAMESPACE)): _encoded(value) for path, value in self._values().items()}
 
     def edited(self, removed: Iterable[bytes], added: Iterable[tuple[bytes, bytes, int]]) -> V2State:
-        """`added` has keys with their values and TTLs."""
+        """Return a copy without the keys in `removed`, and with those in `added`: (key, value, TTL in seconds)."""
         tree, now_ns = self._tree(), time.time_ns()
         for key in removed:
             tree.delete_tree(_path_of(key))
@@ -73,6 +76,7 @@ def _path_of(key: bytes) -> str:
 
 
 def _client_keys(tree: Store) -> Iterator[Node]:
+    """Yield every node that is not a directory, except the cluster's own records."""
     pending = [tree.root]  # a recursive read would leave out the hidden keys
     while pending:
         node = pending.pop()
@@ -92,12 +96,15 @@ def read_v2(data_dir: str) -> V2State:
         return V2State(is_complete=False)
     tree = replayed.tree
     state = V2State(save(tree), replayed.is_complete)
+    # Clients have stored nothing, which `V2State` represents by an empty `saved`.
     if tree.holds_only_cluster() and not V2State().lacks(state):
         return V2State(is_complete=replayed.is_complete)
     return state
 
 
 class StoredV2(NamedTuple):
+    """The v2 keys that a full backup holds."""
+
     state: V2State
     time_ms: int
     """Of their full backup."""

@@ -34,6 +34,7 @@ from balsad.server.storage.errors import StorageError
 MEMBER_ERRORS: Final = (OpsError, StorageError, StartError, RequestError, ValueError)
 """How restoring or starting an embedded member fails on invalid data."""
 _HARMLESS_QUOTA_SHARE: Final = 0.75
+"""A file below this share of the quota is not rewritten if that would hardly shrink it."""
 
 
 def verify_source(path: str, name: str) -> None:
@@ -62,6 +63,7 @@ def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves
     ):
 
         def begin(text_id: str) -> None:
+            """End the current progress stage, and count the disk's reads towards a new one."""
             stages.close()
             disk.reads.restart(stages.enter_context(stage(text_id, size)))
 
@@ -118,11 +120,12 @@ def run_member(data_dir: str, disk: CopyOnWriteDisk, inspect: Callable[[Store], 
         disk.reads.restart(advance)
         asyncio.run(start_and_stop())
     gc.collect()  # the member's index, before the next one is built
-    disk.reads.restart(int)
+    disk.reads.restart(int)  # `int` serves as a progress callback that does nothing
 
 
 @contextmanager
 def _refusing(name: str) -> Iterator[None]:
+    """Make any failure in the block a refusal, because nothing has been changed yet. `name` names the source."""
     try:
         yield
     except MEMBER_ERRORS as error:

@@ -98,15 +98,18 @@ class Usage:
         return sorted(growing, key=lambda usage: (-usage.written, usage.prefix))[:count]
 
     def add_key(self, key: bytes, size: int) -> None:
+        """Count a current key, of `size` bytes with its value, towards its prefix."""
         usage = self._of(key)
         usage.keys += 1
         usage.size += size
 
     def add_write(self, key: bytes, size: int) -> None:
+        """Count a recent write towards the growth of its prefix. Keys outside `root` are ignored."""
         if key.startswith(self.root):
             self._of(key).written += size
 
     def _of(self, key: bytes) -> PrefixUsage:
+        """Return the entry of the key's prefix, and create it if it is new."""
         end = len(self.root)
         for _ in range(self.depth):
             # A leading slash does not end a segment.
@@ -146,6 +149,7 @@ async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> N
     next_revision = max(2, usage.revision - RECENT_REVISIONS + 1)
     while next_revision <= usage.revision:
         # No fragments: the CPU time that etcd needs for one is quadratic in the number of its events.
+        # The outer loop starts a new watch if a compaction has cancelled this one.
         watcher = client.watch.watch(usage.root, prefix=True, revision=next_revision, verify_history=False)
         try:
             while next_revision <= usage.revision:
@@ -171,7 +175,10 @@ async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> N
 
 
 async def _next_response(client: Client, watcher: Watcher, deadline: float) -> WatchResponse | None:
-    """The last revisions may have no event below the prefix. Only a progress notification shows that they are past."""
+    """Wait for the watcher's next response, and request progress while it is silent. Raises CallTimeoutError.
+
+    The last revisions may have no event below the prefix. Only a progress notification shows that they are past.
+    """
     while True:
         try:
             return await watcher.next(timeout=_SILENCE_S)
@@ -242,6 +249,7 @@ def describe(texts: Texts, usage: Usage, count: int = 3) -> str:
 
 
 def describe_responsible(texts: Texts, tree: Subtree, total: int) -> Note:
+    """Name the prefix or Kubernetes kind that has most of the bytes, with its share of `total`."""
     fields = {"keys": tree.keys, "size": humanize_bytes(tree.size), "share": 100 * tree.size // total}
     if kind := kind_name(tree.kind_directory).encode():
         return Note(
@@ -251,6 +259,6 @@ def describe_responsible(texts: Texts, tree: Subtree, total: int) -> Note:
 
 
 def describe_growth(texts: Texts, usage: Usage, count: int = 3) -> str:
-    """Empty if no recent revision is available."""
+    """Name the fastest-growing prefixes. The text is empty if no recent revision is available."""
     growing = [f"{label(texts, part.prefix)} ({humanize_bytes(part.written)})" for part in usage.fastest_growing(count)]
     return texts("du.growing", prefixes=", ".join(growing), count=usage.recent_revisions) if growing else ""

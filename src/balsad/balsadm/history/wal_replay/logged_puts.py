@@ -56,11 +56,12 @@ class LoggedPut(NamedTuple):
 
 
 def fingerprint(key: bytes, value: bytes) -> bytes:
+    """Return the first four fields of the record that a put of this key and value has."""
     return _FINGERPRINT.pack(crc32c(key), len(key), len(value), crc32c(value))
 
 
 def kept_value_fingerprint(key: bytes) -> bytes:
-    """That of a put which changes only the lease."""
+    """Return the fingerprint of a put with `ignore_value`, which changes only the lease."""
     return _FINGERPRINT.pack(crc32c(key), len(key), _KEPT_VALUE, 0)
 
 
@@ -74,6 +75,8 @@ class LoggedPuts:
         self.may_reject_until = 0
         """The index of the last entry before which an alarm or a missing permission may have rejected any put."""
         self.has_kept_values = False
+        """Whether any put has `ignore_value`, so that a search must also try `kept_value_fingerprint`."""
+        # The block of records that was read last, and the position of its first one; -1 if none is cached.
         self._block, self._block_start = b"", -1
 
     # ---- adding
@@ -110,6 +113,7 @@ class LoggedPuts:
                 self._add_record(data[start:end])
 
     def _add_record(self, data: bytes) -> None:
+        """Decode a WAL record in full. This is the slow path for one that `_NORMAL_ENTRY` does not handle."""
         try:
             content = record.decode_record(data, 0, len(data))[2]
             self.add_entries([decode_entry_at(content, 0, len(content))])
@@ -117,6 +121,7 @@ class LoggedPuts:
             pass  # the next entry shows the gap
 
     def _add(self, index: int, request: InternalRaftRequest | None) -> None:
+        """Append a record for each put of the entry at `index`. `request` is None if it has none for the store."""
         if index != self.last_index + 1:
             # A new leader replaces entries. Rows from a gap would seem to contradict the puts before it.
             self._truncate(self.count_until(index - 1) if index <= self.last_index else 0)
@@ -154,7 +159,7 @@ class LoggedPuts:
         return LoggedPut(position, data[: _FINGERPRINT.size], index, bool(is_unconditional))
 
     def before(self, end: int) -> Iterator[LoggedPut]:
-        """The newest first."""
+        """Yield the puts at the positions below `end`, the newest first."""
         return map(self.__getitem__, reversed(range(end)))
 
     def count_until(self, index: int) -> int:
@@ -167,6 +172,7 @@ class LoggedPuts:
             first = end - 1 - (end - 1) % _BLOCK_RECORDS
             block = self._block if first == self._block_start else self._read_block(first)
             match_at = block.rfind(pattern, 0, (end - first) * _RECORD.size)
+            # Skip the matches that are not at the wanted field of a record.
             while match_at >= 0 and match_at % _RECORD.size != offset:
                 match_at = block.rfind(pattern, 0, match_at + len(pattern) - 1)
             if match_at >= 0:

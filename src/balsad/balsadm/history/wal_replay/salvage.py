@@ -101,6 +101,7 @@ class Salvaged:
     replayed: int
     """Log entries applied to the base."""
     index: int
+    """The index of the last log entry that the result contains."""
     revision: int
     uncommitted: int
     """Applied entries that the member did not yet know to be committed."""
@@ -121,7 +122,10 @@ class Salvaged:
 
 @dataclass(frozen=True, slots=True)
 class _Base:
-    """A db file whose pages have been checked, or else a function that writes one."""
+    """A db to which the log can be applied. `index` is the last entry that it already contains.
+
+    It has either a `path`, of a file whose pages have been checked, or `write`, a function that creates the file.
+    """
 
     kind: BaseKind
     index: int
@@ -147,16 +151,20 @@ class _Work:
     db: DamagedDb | None
     scratch: str
     files: ExitStack
+    """Keeps each build's disk open until the salvage ends."""
     rows: dict[str, RowCache]
-    """By file: its states have most pages in common."""
+    """The cached row summaries by the path of a base. Two bases in one file have most pages in common."""
     last_index: int
+    """No later entry is applied."""
     puts: LoggedPuts
+    """The logged puts with which the rows are compared. It is empty if the result is no source of data."""
 
 
 def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, last_index: int = WHOLE_LOG) -> Salvaged:
     """Write the db file to `path`. `data_dir` is not changed; `scratch` is created and removed. Raises Problem.
 
-    A result that is only compared, and is no source of data, is built a second time only if its db lacks a write.
+    `is_source` is False for a result that is only compared. Its values are then not checked against the log, and it is
+    built a second time only if its db lacks a write.
     Entries after `last_index` are left out, and are no loss.
     """
     place, disk = DataDir(data_dir), ScanDisk()
@@ -256,6 +264,7 @@ def _cross_check(built: _Built, bases: list[_Base], work: _Work) -> _Built:
 
 
 def _db_problem(db: DamagedDb | None) -> str:
+    """Describe what is wrong with the pages of the db's newest transaction. The text is empty if they are intact."""
     if db is None:
         return "the file is missing or empty"
     return db.problem(db.metas[0]) if db.metas else "no valid meta page"
@@ -293,6 +302,7 @@ def _read_consistent_index(view: View | None) -> int:
 
 
 def _write_empty(log: ScannedLog, target: str) -> None:
+    """Create the base of kind EMPTY: a db without keys, with the members that the log adds."""
     with closing(Backend.open(UnsyncedDisk(), target, sync=False)) as backend:
         schema.create_all_buckets(backend)
         for key, value in member_rows(log.entries(log.positions)).items():

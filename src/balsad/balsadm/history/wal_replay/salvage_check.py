@@ -53,6 +53,7 @@ def _other_content(view: View) -> object:
 
 
 def _live_keys(view: View) -> dict[bytes, bytes]:
+    """Return a digest of each current key's row, by key. The empty rows of revision bumps are left out."""
     keys: dict[bytes, bytes] = {}
     for row, value in readable_rows(view, schema.KEY, []):
         key = KeyValue.FromString(value).key
@@ -84,6 +85,7 @@ def _have_same_rows(one: View, other: View, disks: Iterable[CopyOnWriteDisk]) ->
 
 
 def _children(view: View, page_id: int) -> list[int]:
+    """Return the pages below a branch page, or none for a leaf."""
     return [] if view.first_page(page_id)[_FLAGS_AT] == LEAF else view.branch(page_id).pages
 
 
@@ -160,5 +162,6 @@ def _requests_before(log: ScannedLog, index: int) -> Iterator[tuple[int, Interna
 
 
 def _unconditional_put(request: InternalRaftRequest) -> PutRequest | None:
+    """Return the request's put if it cannot fail for lack of a lease or an earlier value, and otherwise None."""
     put = request.put
     return put if put.key and not (put.lease or put.ignore_value or put.ignore_lease) else None

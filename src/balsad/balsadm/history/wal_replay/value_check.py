@@ -42,6 +42,8 @@ _MISSES_MAX: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SuspectRow:
+    """A row of the db that the log does not confirm. `row` is its name in the bucket `key`: the encoded revision."""
+
     row: bytes
     is_damaged: bool
     """False if failed puts could also explain it."""
@@ -77,12 +79,17 @@ def suspect_rows(view: View, index: int, puts: LoggedPuts) -> list[SuspectRow]:
 
 
 class _Comparison:
+    """One comparison of a db with the log. `_align` pairs rows with puts, and `_judge` examines the rows left over."""
+
     def __init__(self, view: View, index: int, puts: LoggedPuts) -> None:
         self._view, self._puts = view, puts
         may_reject = any(readable_rows(view, schema.ALARM, [])) or any(readable_rows(view, schema.AUTH_USERS, []))
         self._may_reject_until = index if may_reject else puts.may_reject_until
+        """Up to this entry, an alarm or a missing permission may have rejected any put."""
         self._applied = puts.count_until(index)
+        """The number of logged puts that the db has applied."""
         self._matches = 0
+        """The number of rows that `_align` has paired with a put."""
 
     def suspects(self) -> list[SuspectRow]:
         """Judge the rows without a put, and keep those that are the newest of their key."""
@@ -116,7 +123,7 @@ class _Comparison:
             position = puts.find(row_fingerprint, 0, end)
             if puts.has_kept_values:
                 position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
-            if position < end - 1:
+            if position < end - 1:  # no put matches, or the match would skip newer puts
                 similar = puts.find(row_fingerprint[SAME_KEY], position + 1, end)
                 # Damage can also turn a value into an earlier one of its key.
                 if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
@@ -135,6 +142,7 @@ class _Comparison:
         """Decide whether a row without a put is damaged. None if it resembles no put, and may be older than the log."""
         puts = self._puts
         same_key, same_value = self._similar(miss, SAME_KEY), self._similar(miss, SAME_VALUE)
+        # Enough older rows have their puts to prove that the log covers this row.
         is_surrounded = self._matches - miss.newer_matches >= _MATCHES_FOR_PROOF
         is_logged = puts.find(miss.fingerprint, 0, puts.count) >= 0
         # Without any common write, the db and the log are of different histories.
@@ -165,6 +173,7 @@ class _Comparison:
         return list(by_fingerprint.values())
 
     def _has_succeeded(self, put: LoggedPut) -> bool:
+        """Whether the put is certain to have written a row."""
         return put.is_unconditional and put.entry_index > self._may_reject_until
 
     def _follows_success(self, miss: _Miss) -> bool:
