@@ -96,7 +96,11 @@ class HostWork:
         write_script(self.host, directory, self.stamp)
 
     def fetch(self, below: str, directory: str, advance: Advance = int) -> None:
-        """Copy a path below its `member` directory ("wal" or ".") into a local directory."""
+        """Copy a path below its `member` directory ("wal" or ".") into a local directory.
+
+        `advance` receives the progress in bytes; its default does nothing. A WAL that the member keeps in a separate
+        directory is copied to `wal` in the local one.
+        """
         wal = self.host.wal_dir
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)

@@ -60,11 +60,13 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
 
 
 def _probe_host(host: MemberHost, with_containers: bool, proc: str) -> HostSurvey:
+    """Put all questions to the host in one call, and build its survey from the answers. Raises Problem."""
     questions = (kind.questions(host) for kind in reversed(SUPERVISORS))
     probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_host"), process_questions(proc), *questions)
     sudo_user = probe.text("sudo") if host.ssh else ""
     processes = list(read_processes(probe))
     scan = Scan(host=host, probe=probe, processes=processes, with_containers=with_containers, uses_sudo=bool(sudo_user))
+    # The servers that are defined in a unit, manifest or container, each with the supervisor that found it.
     stored: list[tuple[type[Supervisor], EtcdServer]] = []
     # Each supervisor sees what the more general ones have found. The result is in the order of SUPERVISORS.
     for kind in reversed(SUPERVISORS):
@@ -171,4 +173,5 @@ def _with_readers(servers: Sequence[EtcdServer]) -> Iterator[EtcdServer]:
 
 
 def _readers(shared: Mapping[str, str], ask_supervisor: Callable[[str], Sequence[str]], path: str) -> Sequence[str]:
+    """Name the other servers that read a settings file: the one in `shared`, or else those its supervisor knows."""
     return [shared[path]] if path in shared else ask_supervisor(path)

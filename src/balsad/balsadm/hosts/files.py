@@ -1,7 +1,8 @@
 """Files on a member's host: read, replaced atomically, and restored.
 
 A replaced file keeps its owner and mode, and its previous version stays beside it as `PATH.before-STAMP`.
-All functions raise Problem.
+A `stamp` is the ID of the operation. A `FileChange` is a planned edit with the digests of the text before and after it;
+the digest of a missing file is empty. All functions raise Problem.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ def is_packaged(machine: Machine, path: str) -> bool:
     """Whether a package update or a generator would overwrite the file. Packages preserve changes in /etc."""
     if path.startswith(("/etc/", "/run/systemd/")):
         return path.startswith("/run/")
+    # Where /lib is a link to /usr/lib, the package database may list the file under either path.
     unmerged = path.removeprefix("/usr") if path.startswith("/usr/lib/") else path
     return bool(machine.run(_SCRIPT.call("is_packaged", path, unmerged)))
 
@@ -57,6 +59,8 @@ def exists(machine: Machine, path: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class HostClock:
+    """A reading of a host's clock. `now` is its Unix time."""
+
     now: float
     zone: str
     """Its offset from UTC, such as +0800."""
@@ -119,6 +123,7 @@ def file_access(machine: Machine, path: str) -> tuple[int, int, int]:
 
 
 def set_owner(machine: Machine, path: str, user: str, *, group_of: str) -> None:
+    """Give a file to `user`, with the primary group of the user `group_of`."""
     machine.run(_SCRIPT.call("set_owner", path, user, group_of))
 
 
@@ -166,7 +171,7 @@ def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = 
     has_invalid_utf8 = "\ufffd" in new  # writing it back would change those bytes
     if not is_as_planned or has_invalid_utf8:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=change.path)
-    if change.template:
+    if change.template:  # the file is a patched copy of another one, and gets its name only once it is complete
         staged = f"{path}.new-{stamp}"
         machine.run(_SCRIPT.call("copy_file", change.template, staged))
         write_file(machine, staged, new, stamp, kept=staged)

@@ -162,6 +162,7 @@ class _Inspection:
         self.result = Installation(host=host)
 
     def run(self) -> Installation:
+        # A StatefulSet's pod defines its member, so there is nothing to select.
         if described := supervisor_of(self.configured).describe():
             return described
         try:
@@ -215,6 +216,7 @@ class _Inspection:
         if self.has_commands and host.data_dir and not may_start_container:
             return False
         matches = [server for server in self.survey.servers if server.has_address(host.peer_urls)]
+        # Ask if a process may be in a container that no static pod explains, or if nothing shows a data directory.
         if processes := [server for server in matches if server.pid]:
             return any(not server.manifest and (server.container_id or not server.unit) for server in processes)
         return not any(server.data_dir for server in matches)
@@ -302,6 +304,7 @@ class _Inspection:
             return self._best([server for server in candidates if host.data_dir in ("", server.data_dir)])
         unit = self._configured_unit()
         if unit is not None and (unit in matches or host.data_dir or running):
+            # Use the unit if the cluster file names it, or if it shows no settings and nothing else matches.
             hides_settings = not unit.data_dir or bool(unit.start)
             if "service" in self.settings or (hides_settings and not candidates):
                 return unit
@@ -334,6 +337,7 @@ class _Inspection:
         raise NotInstalled("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=host.service)
 
     def _has_default_peer_url(self) -> bool:
+        """Whether the member is listed at etcd's default, port 2380 on loopback, which identifies no server."""
         urls = self.configured.peer_urls
         return bool(urls) and is_loopback(hostname_of(urls[0])) and urlsplit(urls[0]).port == _DEFAULT_PEER_PORT
 
@@ -356,6 +360,7 @@ class _Inspection:
         raise self._refusal("loopback-host", url=host.peer_urls[0])
 
     def _refuse_obstacle(self, server: EtcdServer | None) -> None:
+        """Raise the server's `obstacle`, if it has one, with its command as the operator would type it here."""
         if server is not None and (obstacle := server.obstacle) is not None:
             command = self.result.host.command_from_here(str(obstacle.facts["command"]))
             raise self._refusal(obstacle.id, **obstacle.facts | {"command": command})

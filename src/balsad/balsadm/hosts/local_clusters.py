@@ -28,6 +28,8 @@ DEFAULT_LISTEN_URLS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class InstalledMember:
+    """One member on a host, merged from its process and its stored settings."""
+
     server: EtcdServer
     """Its process if the settings of that can be read, and otherwise what its supervisor would start."""
     is_running: bool
@@ -76,6 +78,7 @@ def find_installed(
     host = host or MemberHost(name="-")
     servers = survey_host(host, proc=proc).servers
     members = installed_members(servers)
+    # Asking the container runtimes is slow. It is needed only for a process in a container, or if nothing was found.
     is_explained = any(member.is_configured and member.server.data_dir for member in members)
     has_container = any(server.container_id and not server.manifest for server in servers)
     if with_containers and (has_container or not is_explained):
@@ -127,6 +130,7 @@ def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
 
 
 def _describes(stored: EtcdServer, process: EtcdServer) -> bool:
+    """Whether the stored settings belong to the process: they have started it, or name its data directory."""
     has_same_data = bool(stored.data_dir) and stored.data_dir == process.data_dir
     return stored.is_origin_of(process) or has_same_data
 
@@ -180,6 +184,7 @@ def listen_addresses(server: EtcdServer) -> list[tuple[str, int]]:
 
 
 def _shared_address(wanted: EtcdServer, holder: EtcdServer) -> str:
+    """Return HOST:PORT of a listener of `wanted` that collides with one of `holder`; empty if none does."""
     for host, port in listen_addresses(wanted):
         for other_host, other_port in listen_addresses(holder):
             has_wildcard = not {host, other_host}.isdisjoint(("0.0.0.0", "::"))

@@ -79,6 +79,7 @@ def ensure_staged(hosts: Sequence[MemberHost], stamp: str, path: str, db_id: str
 
 
 def discard(host: MemberHost, stamp: str) -> None:
+    """Remove from a host the db files that this operation has staged."""
     _call(host, stamp, "discard_staged")
 
 
@@ -114,8 +115,10 @@ class Upload:
         self._programs = programs
         self._stamp = stamp
         self._part = f"part-{secrets.token_hex(4)}"
+        """Names the incomplete file on the hosts, until `commit` stages it under its ID."""
         self._size = self._checksum = 0
         self._pieces: list[bytes] = []
+        """What was written and is not yet queued. `_sent` counts the bytes that are."""
         self._sent = 0
         self._queues: list[Queue[bytes]] = [Queue(_BLOCKS_AHEAD) for _ in hosts]
         self._calls = [pool.submit(self._receive, *task) for task in zip(hosts, programs, self._queues, strict=True)]
@@ -156,6 +159,7 @@ class Upload:
             on_all(received, lambda host: discard(host, self._stamp))
 
     def end_input(self) -> None:
+        """Signal the end of the file to each host's thread. A second call does nothing."""
         queues, self._queues = self._queues, []
         for queue, call in zip(queues, self._calls, strict=False):
             _put(queue, b"", call)
@@ -169,6 +173,7 @@ class Upload:
                 raise Problem("transfer-damaged", host=host.place, member=host.name)
 
     def _receive(self, host: MemberHost, program: str, queue: Queue[bytes]) -> str:
+        """Send the blocks of a host's queue to its receiving script, and return the checksum that it prints."""
         script = command(host, self._stamp, "receive_db", self._part, program)
         return machine_of(host).run(script, send=iter(queue.get, b""), timeout_s=DISK_WORK_S)
 

@@ -60,6 +60,8 @@ _OTHER_SCAN_BYTES: Final = 2 << 20
 
 @dataclass(frozen=True, slots=True)
 class StoredFile:
+    """A file or a data directory on a host. `is_packed` says that it is compressed or an archive."""
+
     path: str
     written_at: float
     size_bytes: int
@@ -71,13 +73,18 @@ class StoredFile:
 
 
 class SkipReason(StrEnum):
-    """The values are parts of text IDs."""
+    """Why a path was not examined or cannot be used. The values are parts of text IDs."""
 
     HUNG = "hung"
+    """Reading it did not end in time."""
     IRREGULAR = "irregular"
+    """It is a link or a special file where a regular one is expected."""
     DAMAGED = "damaged"
+    """It is named like a snapshot, but its content is none."""
     NAME = "name"
+    """Its name cannot be handled, as when it is not UTF-8."""
     TOO_MANY = "too-many"
+    """It has more candidates than are examined."""
 
 
 class Skipped(NamedTuple):

@@ -28,7 +28,7 @@ from balsad.balsadm.hosts.transport.script import Script, load_script
 CLOSED_WINDOW_S: Final = 1
 """For how long a report watches for connections that end."""
 KILL_REPORTED_S: Final = 3600
-"""For so long after its start, a member is reported as killed."""
+"""For this long after a member's start, it is reported that its previous process was killed."""
 _RESTART_DELAY_S: Final = 600
 """The kubelet waits up to five minutes."""
 _CLOCK_DRIFT_S: Final = 60
@@ -54,6 +54,8 @@ class SocketTable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UsageReport:
+    """One measurement of a member. `sockets` is None if they were not listed, and `sockets_error` may say why."""
+
     is_running: bool
     usage: HostUsage = field(default_factory=HostUsage)
     throttled_s: float = 0.0

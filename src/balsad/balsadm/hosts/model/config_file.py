@@ -45,6 +45,7 @@ _TYPED: Final = re.compile(r"true|false|0|-?[1-9]\d*")
 
 
 def has_key(setting: str) -> bool:
+    """Whether a flag can be set in the config file."""
     return not _WITHOUT_KEY.fullmatch(setting)
 
 
@@ -91,6 +92,7 @@ def yaml_scalar(value: str) -> str:
 
 
 def _go_type(name: str) -> str:
+    """Return the Go type of one of etcd's flags; empty for an unknown flag."""
     return FLAGS[name].kind.go_type if name in FLAGS else ""
 
 
@@ -159,6 +161,7 @@ def _has_entry(mapping: Any, key: str) -> bool:
 
 
 def _add_entry(text: str, mapping: Any, key: str, after_colon: str) -> str:
+    """Insert a new key into a mapping node. `after_colon` is the text of its value, with the leading whitespace."""
     if mapping.flow_style:
         at, separator = mapping.start_mark.index + 1, ", " if mapping.value else ""
         return f'{text[:at]}"{key}":{after_colon}{separator}{text[at:]}'

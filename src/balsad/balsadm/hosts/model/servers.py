@@ -86,6 +86,8 @@ class EtcdServer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostSurvey:
+    """What one probe of a host has found: its servers, its service managers, and the access that balsadm has."""
+
     servers: tuple[EtcdServer, ...] = ()
     distribution: Installer = Installer.NONE
     """k3s, RKE2, k0s or Talos, if one of them manages an etcd on the host."""

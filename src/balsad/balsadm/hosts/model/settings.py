@@ -48,7 +48,11 @@ def server_arguments(command: Sequence[str]) -> list[str] | None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberSettings:
-    """This class edits environment files and the config file. Subclasses add the command line of their supervisor."""
+    """A server's command line, variables and settings files, as an immutable value. Each edit returns a copy.
+
+    This class edits environment files and the config file. A subclass for each supervisor edits the command line and
+    the supervisor's own definition, by overriding the last four methods.
+    """
 
     member: str = ""
     arguments: tuple[str, ...] = ()
@@ -58,6 +62,7 @@ class MemberSettings:
     unset: tuple[str, ...] = ()
     """`NAME` or `NAME=VALUE` of the variables that are removed last."""
     directory: str = "/"
+    """The working directory, against which relative paths are resolved."""
     mounts: Mapping[str, str] = field(default_factory=dict)
     """The host's directory for each directory of a container."""
     image: str = ""
@@ -92,6 +97,7 @@ class MemberSettings:
 
     @property
     def environ(self) -> dict[str, str]:
+        """The effective variables: `environment`, overridden by the environment files, without those in `unset`."""
         variables = dict(self.environment)
         for path in self.environment_files:
             variables |= unit.variables(self.files.get(path, ""))
@@ -192,6 +198,7 @@ class MemberSettings:
             raise Problem("setting-without-key", code=REFUSED, member=self.member, name=name, path=self.config_path)
 
     def _refusal(self, changes: Changes, names: str) -> Problem:
+        """Return the Problem for an edit that is not possible. `names` lists what was to be changed."""
         if not self.files:
             return Problem("settings-without-file", code=REFUSED, member=self.member, names=names)
         paths = ", ".join(self.files)
@@ -232,6 +239,7 @@ class MemberSettings:
         return not self.is_packaged(path) and not self.other_readers(path)
 
     def _with_file(self, path: str, text: str) -> Self:
+        """Return a copy with this text in a file. Raises Problem for a shared file, KeyError for a package's."""
         if readers := self.other_readers(path):
             services = ", ".join(readers)
             raise Problem("settings-shared", code=REFUSED, member=self.member, path=path, services=services)
@@ -240,9 +248,11 @@ class MemberSettings:
         return replace(self, files={**self.files, path: text})
 
     def _with_inline_variable(self, name: str, value: str | None) -> Self:
+        """Change a variable in the supervisor's own definition, such as a unit or a manifest."""
         raise KeyError(name)
 
     def _with_flag(self, name: str, value: str | None) -> Self:
+        """Change a flag on the command line."""
         raise KeyError(name)
 
     def _with_program(self, program: str) -> Self:

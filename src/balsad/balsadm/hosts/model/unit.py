@@ -48,7 +48,11 @@ class Span:
 
 
 class Report:
-    """The output of `systemctl show` for one unit."""
+    """The output of `systemctl show` for one unit.
+
+    `report[NAME]` is a property's value, or empty. `lines` has each value of a repeated property, and `command` is
+    the command line of the last `ExecStart=`.
+    """
 
     def __init__(self, text: str) -> None:
         self.lines: dict[str, list[str]] = defaultdict(list)
@@ -83,6 +87,7 @@ def split_value(text: str) -> list[str]:
 
 
 def _unquote(word: str, unescape: Callable[[str], str]) -> str:
+    """Remove the quotes from a word, and apply `unescape` to each of its quoted and unquoted parts."""
     parts = re.findall(r"""(?s)"((?:\\.?|[^"\\])*)"?|'((?:\\.?|[^'\\])*)'?|((?:\\.?|[^"'\\])+)""", word)
     return "".join(unescape("".join(part)) for part in parts)
 
@@ -122,6 +127,7 @@ def reported_words(command: str) -> list[str]:
 
 def learn_specifiers(command: str, reported: str) -> dict[str, str] | None:
     """The values of a command line's specifiers, from systemd's report of it. None if the two do not match."""
+    # Turn the command into a regular expression with a named group for each specifier, and match the report.
     pattern = ""
     for part in re.split(r"(%[%a-zA-Z])", " ".join(reported_words(command))):
         if not re.fullmatch("%[a-zA-Z]", part):
@@ -239,6 +245,7 @@ def inline_variable(name: str, value: str) -> str:
 
 
 def _assignment(name: str, value: str) -> str:
+    """Return `"NAME=VALUE"`, quoted and escaped as one word of an `Environment=` line."""
     return _double_quoted(f"{name}={value}".replace("%", "%%")).replace("\n", "\\n")
 
 

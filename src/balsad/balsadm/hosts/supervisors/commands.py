@@ -88,6 +88,11 @@ def release_in_start_command(host: MemberHost) -> Release | None:
 
 
 class CommandSupervisor(ShellSupervisor):
+    """Controls a member through `host.stop` and `host.start`. interface.py documents the methods.
+
+    If only one of the two is set, the static pod or the unit does the other half.
+    """
+
     def __init__(self, host: MemberHost, survey: Surveyor) -> None:
         super().__init__(host, survey)
         self._detected = (StaticPodSupervisor if host.manifest else SystemdSupervisor)(host, survey)
@@ -179,6 +184,7 @@ class CommandSupervisor(ShellSupervisor):
 
     @property
     def _machine(self) -> Machine:
+        """The host, on which the member's commands run as the ssh user, unless both only call sudo."""
         # With sudo, a start command that was written for the ssh user would run the server as root.
         # Commands that only call sudo are run as root, because their own sudo could not ask for a password.
         is_sudo = all(re.fullmatch(r"sudo [\w@=:,./ -]+", command) for command in (self.host.stop, self.host.start))

@@ -95,7 +95,11 @@ class ContainerSupervisor(CommandSupervisor):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Container:
-    """`mounts` maps directories in the container to directories on its host."""
+    """A container as its runtime reports it, or as a unit would create it.
+
+    `mounts` maps directories in the container to directories on its host. `runtime` is the command that reaches it,
+    such as `docker` or `sudo -n podman`.
+    """
 
     runtime: str
     id: str

@@ -1,6 +1,9 @@
 """`Supervisor`: stops, starts and reconfigures one member, and puts data in place for it.
 
 All methods raise Problem, need no response from the cluster, and may be repeated after an interruption.
+
+A `stamp` is the ID of an operation, and appears in the names of the files that it moves aside. Most methods have a
+default for supervisors that lack the ability: it does nothing, or returns an empty value.
 """
 
 from __future__ import annotations
@@ -88,6 +91,8 @@ class StartFault:
 
 @dataclass(frozen=True, slots=True)
 class MemberState:
+    """Whether a member's process runs, and what its supervisor knows about its last exit."""
+
     running: bool
     description: str
     """In the supervisor's own words, such as `failed (exit-code)`."""
@@ -147,6 +152,8 @@ class ServiceInstaller(ABC):
 
 
 class Supervisor(ABC):
+    """Controls the member of one `MemberHost`. `detection.py` lists the subclasses, and calls the class methods."""
+
     needs_release: ClassVar[bool] = False
     """Whether `stop` leaves the member in a state that only `start` or `release` ends."""
     stale_address_s: ClassVar[float] = 0.0
@@ -330,6 +337,7 @@ class Supervisor(ABC):
         return
 
     def lock(self) -> LockStore:
+        """Return the place in which an operation records that it has locked this member's host."""
         return LockFile(self.host)
 
     def is_placed(self, stamp: str) -> bool:
@@ -337,6 +345,7 @@ class Supervisor(ABC):
         return placement.is_placed(self.host, stamp)
 
     def is_moved_aside(self, stamp: str) -> bool:
+        """Whether this operation has moved the member's old data aside."""
         return placement.is_moved_aside(self.host, stamp)
 
     # ---- control

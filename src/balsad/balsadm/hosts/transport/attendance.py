@@ -44,8 +44,10 @@ class Attendance:
         """Threads that outlive an interrupted command must not log in again."""
         self._cleanups = ExitStack()
         self._noted: set[str] = set()
+        """The messages that were printed, so that none is repeated."""
         self._terminal = threading.Lock()
         self._prompted_s = 0.0
+        """The total duration of the finished prompts, which `clock` leaves out."""
         self._prompting_since = 0.0
         """When the present prompt began; 0 while there is none."""
 
@@ -74,6 +76,7 @@ class Attendance:
             self.output = outer
 
     def at_end(self, cleanup: Callable[[], object]) -> None:
+        """Register a function that runs when the command ends. The last one registered runs first."""
         self._cleanups.callback(cleanup)
 
     def close(self) -> None:

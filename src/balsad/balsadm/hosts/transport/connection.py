@@ -39,6 +39,8 @@ Consumer = Callable[[IO[bytes]], None]
 
 @dataclass(frozen=True, slots=True)
 class Request:
+    """A script to run. `send` is its input, in blocks. `consume` reads its output as a stream, in place of a string."""
+
     script: str
     timeout_s: float
     """The limit on the whole call. With `send` or `consume`, on each pause in the transfer."""
@@ -92,11 +94,15 @@ class Connection:
 
     @property
     def is_usable(self) -> bool:
+        """Whether another request may be sent: the shell is idle, was used recently, and still has its input open."""
         is_recent = time.time() - self._used_at < _IDLE_S_MAX
         return is_recent and not (self._is_busy or self._input.closed) and self._process.poll() is None
 
     def call(self, request: Request) -> Completed:
-        """Raises Interrupted, and whatever `send` and `consume` raise."""
+        """Run one request, and read its frame. Raises Interrupted, and whatever `send` and `consume` raise.
+
+        A request with input closes the shell's input to mark the end, so the connection cannot be used again.
+        """
         boundary = secrets.token_hex(12)
         exchange = _Exchange(self._input, self._output, request, f"\n{boundary}\n".encode())
         function = "call_without_input" if request.send is None else "call_with_input"
@@ -189,19 +195,23 @@ class _Exchange:
         self._blocks: Iterator[bytes] | None = None
         self._unsent = memoryview(b"")
         self._is_last = False
+        """Whether the shell's input is closed after the last of `_blocks`."""
         self._searched = 0
+        """No boundary begins in `pending` before this offset."""
         self.pending = bytearray()
         self.input_error: Exception | None = None
+        """What the source of the input has raised. `Connection.call` raises it once the script has ended."""
         if self._is_transfer and hasattr(fcntl, "F_SETPIPE_SZ"):
             for descriptor in (self._input.fileno(), self._output):
                 with suppress(OSError):  # above the user's limit
                     fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, BLOCK_BYTES)
 
     def write(self, blocks: Iterable[bytes], *, is_last: bool = False) -> None:
-        """The blocks are sent during the following reads."""
+        """Set the blocks that are sent during the following reads. With `is_last`, the input is closed after them."""
         self._blocks, self._is_last = iter(blocks), is_last
 
     def read_part(self) -> str:
+        """Receive up to the next boundary, and return the text before it."""
         while (end := self._find_boundary()) < 0:
             self._receive()
         text = _text(self.pending[:end])
@@ -209,6 +219,7 @@ class _Exchange:
         return text
 
     def skip_part(self) -> None:
+        """Discard the output up to the next boundary. Until that arrives, its tail is kept for an error message."""
         while (end := self._find_boundary()) < 0:
             self._drop(max(0, len(self.pending) - _TAIL_BYTES))
             self._receive()

@@ -106,7 +106,12 @@ class FilesInUse(Problem):
 
 
 class Transport(ABC):
-    """All methods may raise Problem, and may be called from several threads."""
+    """One way to start a shell on a host. All methods may raise Problem, and may be called from several threads.
+
+    `Machine` creates one for each call. It passes the script through `prepare`, runs it with `call`, and converts
+    errors with `failure` and `interruption`. `member` is for messages, and `needs_data` says whether the script uses
+    the member's data dir.
+    """
 
     can_read_keys: ClassVar[bool] = True
     """Whether its shell is expected to have `openssl`."""
@@ -135,7 +140,7 @@ class Transport(ABC):
         return LOGIN.call("run_with_umask", script) if as_root else script
 
     def call(self, request: Request) -> Completed:
-        """Raises Interrupted."""
+        """Run a request in a new shell, or in a pooled one inside `reusing_shells`. Raises Interrupted."""
         if (pools := _shells.get()) is None:
             with closing(self._connect()) as connection:
                 return connection.call(request)
@@ -158,6 +163,8 @@ class Transport(ABC):
 
 
 class LocalTransport(Transport):
+    """Runs `sh` on this machine, whose address is empty."""
+
     @staticmethod
     def reaches(address: str) -> bool:
         return not address

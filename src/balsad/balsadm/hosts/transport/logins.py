@@ -62,17 +62,17 @@ def expecting_lost_host() -> Iterator[None]:
 
 
 def login_options() -> list[str]:
-    """ssh takes the first value of an option."""
+    """Return the options of a login. The short timeout comes first, because ssh takes the first value of an option."""
     brief = ["-oConnectTimeout=1"] if _is_expected_lost.get() else []
     return [*brief, *ATTENDANCE.batch_options, _CONNECT_TIMEOUT]
 
 
 class JumpError(LoginError):
-    """It says nothing about the host behind the jump host."""
+    """The login to a jump host has failed. That says nothing about the host behind it."""
 
 
 class SudoError(LoginError):
-    pass
+    """The login has succeeded, but sudo on the host has rejected the operator's password."""
 
 
 @dataclass(slots=True)
@@ -100,11 +100,14 @@ class Logins:
     def __init__(self) -> None:
         self._logins: dict[SshDestination, HostLogin] = {}
         self._by_address: dict[str, SshDestination] = {}
+        """For each address, the destination that has accepted a login."""
         self._candidates: dict[tuple[str, str], list[SshDestination]] = {}
+        """The cache of `_resolve`, by the address and $PATH."""
         self._address_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._trials = TrialLogins()
 
     def known(self, address: str) -> HostLogin | None:
+        """Return the state of the login that an address has accepted; None if there is none yet."""
         destination = self._by_address.get(address)
         return None if destination is None else self._logins.get(destination)
 
@@ -126,10 +129,10 @@ class Logins:
             known = self._by_address.get(address)
             if not (candidates := [known] if known else self._resolve(address)):
                 return None
+            # `TYPED_LOGINS` has the ssh command that messages show to the operator. Under sudo, prefer the operator's
+            # own account to root's. The entry is set before the login too, in case that fails.
             operators_login = min(candidates, key=lambda candidate: candidate.account.entry is None)
-            TYPED_LOGINS.setdefault(
-                address, TypedLogin((*_typed_ssh(operators_login), operators_login.name))
-            )  # in case the login fails
+            TYPED_LOGINS.setdefault(address, TypedLogin((*_typed_ssh(operators_login), operators_login.name)))
             master = self._first_accepted(candidates, min(timeout_s, LOGIN_S))
             self._by_address[address] = destination = master.destination
             sudo_prompts = self._logins.setdefault(destination, HostLogin()).sudo_prompts
@@ -166,6 +169,7 @@ class Logins:
         return list(dict.fromkeys([*aliases, plain])) if aliases[0].proxy == plain.proxy else aliases
 
     def _forget(self) -> None:
+        """Close all connections, the newest first, and clear all state. It runs when the command ends."""
         for login in list(self._logins.values())[::-1]:
             if login.master is not None:
                 login.master.close()
@@ -287,6 +291,7 @@ def _may_ask() -> bool:
 
 
 def _run(master: Master, script: str, timeout_s: float) -> Completed:
+    """Run a script in a new shell over a master's connection. Raises Interrupted."""
     command = [*master.client("-T", _CONNECT_TIMEOUT), "sh"]
     with closing(Connection(command, launch=master.destination.account.launch())) as connection:
         return connection.call(Request(script, timeout_s))

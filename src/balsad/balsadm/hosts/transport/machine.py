@@ -45,6 +45,8 @@ _VISIT_LOCAL_S: Final = 60
 
 @dataclass(slots=True)
 class _Visit:
+    """The state of a `visiting` block. `deadline` is a time of `ATTENDANCE.clock`."""
+
     deadline: float
     uses_ssh: bool
     failures: dict[str, HostUnreachable] = field(default_factory=dict)
@@ -117,6 +119,7 @@ class Machine:
 
     @property
     def can_read_keys(self) -> bool:
+        """Whether the host's shell is expected to have `openssl`."""
         return self._transport.can_read_keys
 
     @property
@@ -159,6 +162,7 @@ class Machine:
     def _call(
         self, command: str, send: bytes | Iterable[bytes] | None, consume: Consumer | None, timeout_s: float
     ) -> str:
+        """Run a command through the transport. A timeout, a broken connection or a failure raises Problem."""
         transport = self._transport
         script = transport.prepare(command, as_root=self.as_root)
         try:
@@ -185,6 +189,9 @@ class Machine:
         """Unpack the tar archive that a command prints into a directory here.
 
         Raises OSError if the local directory cannot be written, which is not a fault of the remote machine.
+
+        Without `is_trusted`, only files, directories and hard links are unpacked. `advance` receives the number of
+        bytes read; its default does nothing.
         """
         broken: Exception | None = None
 

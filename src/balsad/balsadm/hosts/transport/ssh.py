@@ -57,9 +57,13 @@ def without_prompts(*options: str) -> Iterator[None]:
 
 
 class SshTransport(Transport):
+    """The `Transport` over ssh. `Machine` creates one for each call, so its fields hold the state of that call."""
+
     _master: Master | None = None
+    """The host's shared connection, once `log_in` has returned it."""
     _login_s = LOGIN_S
     _needs_root = False
+    """Set by `prepare`, so that `call` supplies the sudo password and `failure` can blame sudo."""
 
     @staticmethod
     def reaches(address: str) -> bool:
@@ -112,6 +116,7 @@ class SshTransport(Transport):
         return LOGIN.call("run_as_root", script) if as_root else script
 
     def call(self, request: Request) -> Completed:
+        """Log in and run a request. It is repeated while sshd refuses another session. Raises Interrupted, Problem."""
         self._login_s = min(request.timeout_s, LOGIN_S)
         self.command()  # logs in, which may ask for the password
         if self._needs_root and (login := LOGINS.known(self.address)) and login.sudo_password:

@@ -87,6 +87,7 @@ class SshDestination:
 
     @property
     def route(self) -> tuple[str, str, str]:
+        """The network path to the host, which is the same for all accounts and users."""
         return self.hostname, self.port, self.proxy
 
     @property
@@ -163,6 +164,7 @@ def resolve(account: Account, name: str, options: Sequence[str] = ()) -> SshDest
 def aliases_of(account: Account, address: str) -> list[SshDestination]:
     """The entries of ~/.ssh/config whose HostName is this address. ssh itself applies them only to their alias."""
     ssh = SshAddress.parse(address)
+    # `block_names` are the aliases of the `Host` block that is being read, without patterns.
     names, block_names = [], list[str]()
     for keyword, words in _directives(f"{account.home}/.ssh", "config", 0):
         if keyword != "hostname":

@@ -42,11 +42,15 @@ _LOG_BYTES: Final = 4096
 
 
 class LoginError(Exception):
+    """A login has failed. `reason` is the error text, and `has_prompted` says whether prompts were allowed in it."""
+
     def __init__(self, destination: SshDestination, reason: str, *, has_prompted: bool = False) -> None:
         self.destination, self.reason, self.has_prompted = destination, reason, has_prompted
 
 
 class Master:
+    """An ssh ControlMaster process. Call `open`, then `client` or `forward` any number of times, and `close`."""
+
     def __init__(self, destination: SshDestination, jump: Master | None) -> None:
         """`jump` is the open master of its jump host. Contacts no host. Raises OSError."""
         self.destination = destination
@@ -57,6 +61,7 @@ class Master:
         self._cleanups.callback(shutil.rmtree, self._directory, ignore_errors=True)
         self._socket = f"{self._directory}/master"
         self._forwards: dict[str, str] = {}
+        """The path of the local socket for each HOST:PORT that is forwarded."""
 
     @property
     def is_open(self) -> bool:
@@ -160,6 +165,7 @@ class Master:
             raise TimeoutError(f"ssh: no response within {timeout_s:g} s") from error
 
     def _command(self, *options: str) -> list[str]:
+        """Return the ssh command line for the destination, through the jump host's master if there is one."""
         destination = self.destination
         options = (*options, *destination.overrides)
         if self._jump is None:

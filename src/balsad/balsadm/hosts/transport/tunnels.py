@@ -32,7 +32,11 @@ _OPEN_S: Final = 1.0
 
 
 class SshTunnels:
-    """It may be used from several threads."""
+    """Decides for each host between a direct connection and a tunnel. It may be used from several threads.
+
+    `are_needed` says whether to use it at all, `prepare` logs in, and `route` then gives the address for each
+    connection. *Inside* means as seen from the member's own host, through its ssh connection, the *master*.
+    """
 
     def __init__(self, names: Mapping[str, str]) -> None:
         """`names`: by host, the ssh destinations of the cluster file."""
@@ -44,6 +48,7 @@ class SshTunnels:
         self._refusal: Problem | None = None
         """Set for good if a host forbids port forwarding, because members that serve would seem to be down."""
         self._tunnelled: set[str] = set()
+        """The hosts that have needed a tunnel once, and are no longer tried directly."""
         self._open_at: dict[Address, tuple[float, str]] = {}
         """When each port was last seen to be open from its own host, and at which address there."""
 
@@ -118,11 +123,15 @@ class SshTunnels:
         return self._prohibits(host) or not self._inside(master, address)
 
     def route(self, host: str, port: int) -> Address | str:
-        """The address itself, or the path of a socket. Raises OSError."""
+        """Return where to connect for a host and port: the address itself, or the path of a tunnel's socket.
+
+        Raises OSError, which is ConnectionRefusedError if the port is closed from inside too.
+        """
         address = host, port
         is_reached_directly = host in self._errors and self._errors[host] is None
         if is_reached_directly or (master := self._master_of(host)) is None:
             return address
+        # A direct connection that failed without a refusal, as by a timeout, shows that the network is in the way.
         is_dropped = host in self._errors and not isinstance(self._errors[host], ConnectionRefusedError)
         needs_tunnel = is_dropped or host in self._tunnelled
         if not needs_tunnel and self._connects(address):
@@ -168,6 +177,7 @@ class SshTunnels:
         return self._names.get(host, "") if self._names else host
 
     def _master_of(self, host: str) -> Master | None:
+        """Return the open ssh connection to a host, or None. It never logs in."""
         from balsad.balsadm.hosts.transport.logins import LOGINS
 
         login = LOGINS.known(self._names.get(host, host))

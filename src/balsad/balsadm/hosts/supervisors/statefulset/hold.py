@@ -53,6 +53,8 @@ _observed_holds: Final[set[tuple[str, str]]] = set()
 
 
 class PodSupervisor(Supervisor):
+    """The `Supervisor` of a StatefulSet's pod. A *claim* is one of the pod's PersistentVolumeClaims."""
+
     needs_release = True
     runs_image = True
     restarts_quickly = False
@@ -184,6 +186,7 @@ class PodSupervisor(Supervisor):
         return self._helpers.is_in_use(self._pod_name)
 
     def open_files(self) -> None:
+        """Allow a helper to mount the member's claims while etcd runs."""
         self._helpers.shared.add(self._pod_name)
 
     def lock(self) -> ClaimMarks:
@@ -300,6 +303,7 @@ class PodSupervisor(Supervisor):
         return next(iter(self._processes()), None)
 
     def pid(self) -> str:
+        """Return the ID of etcd's running container, which stands in for a process ID; empty if none runs."""
         return self._statefulset.running_container(self._pod())
 
     def has_peer_connections(self) -> None:
@@ -382,8 +386,10 @@ class PodSupervisor(Supervisor):
         self._statefulset.api.create("pods?dryRun=All" if is_dry_run else "pods", {"metadata": metadata, "spec": spec})
 
     def _restore_image(self, pod: Resource) -> None:
+        """End the hold in place, by giving the pod its image back."""
         self._statefulset.api.patch_pod(pod, release_patch(self._statefulset, pod))
 
     def _rearm_hook(self) -> None:
+        """Enable the pre-stop hook of Bitnami's chart again. `stop` disables it, because it would remove the member."""
         if bitnami.is_chart(self.host):
             bitnami.rearm_hook(self.host)

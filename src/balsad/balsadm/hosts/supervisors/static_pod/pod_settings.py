@@ -26,6 +26,8 @@ _KUBEADM_URLS: Final = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PodSettings(MemberSettings):
+    """`manifest` is the path that the kubelet reads. `container_index` selects the server's container."""
+
     manifest: str
     container_index: int = 0
     user: str = ""
@@ -114,6 +116,7 @@ class PodSettings(MemberSettings):
         return self._node("spec", "containers").value[self.container_index]
 
     def _node(self, *keys: str) -> Any:
+        """Return the YAML node at this path of keys in the manifest. Raises IndexError if there is none."""
         node = yaml.compose(self.files[self.manifest])
         for key in keys:
             node = yaml_entry(node, key)[1]
@@ -124,6 +127,7 @@ class PodSettings(MemberSettings):
         return self._with_text(node.start_mark.index, node.end_mark.index, scalar)
 
     def _with_text(self, start: int, end: int, new: str) -> Self:
+        """Replace a range of the manifest's text, and parse the result into new settings."""
         text = self.files[self.manifest]
         edited = self.parse(self.manifest, text[:start] + new + text[end:])
         return replace(edited, member=self.member, files={**self.files, **edited.files})
@@ -134,6 +138,7 @@ def _command(container: Mapping[str, Any]) -> list[str]:
 
 
 def _expand(word: str, environment: Mapping[str, str]) -> str:
+    """Replace each `$(NAME)` whose variable is known, as the kubelet does."""
     return re.sub(r"\$\((\w+)\)", lambda match: environment.get(match[1], match[0]), word)
 
 

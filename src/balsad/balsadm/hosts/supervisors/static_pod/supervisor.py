@@ -56,6 +56,8 @@ def _outside(manifest: str) -> str:
 
 
 class StaticPodSupervisor(ShellSupervisor):
+    """The `Supervisor` of a static pod. It stops and starts the member with the shell functions in `CONTROL`."""
+
     runs_image = True
     retries_forever = True
     restarts_quickly = False
@@ -70,6 +72,7 @@ class StaticPodSupervisor(ShellSupervisor):
 
     @classmethod
     def detect(cls, scan: Scan) -> list[EtcdServer]:
+        """Return the static pods that run a server, or else a member whose manifest is gone, if there is one."""
         if pods := read_pods(scan.probe):
             return pods
         # An old manifest beside an etcd that something else runs is no member.

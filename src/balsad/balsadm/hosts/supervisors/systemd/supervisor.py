@@ -57,6 +57,8 @@ _MESSAGE_IDS: Final = {"oom-kill": "out-of-memory", "timeout": "unit-timeout"}
 
 
 class SystemdSupervisor(ShellSupervisor):
+    """The `Supervisor` of the unit `host.service`. It stops and starts it with the shell functions in `CONTROL`."""
+
     @classmethod
     def controls(cls, host: MemberHost) -> bool:
         """A record that names no other supervisor names a unit."""
@@ -188,6 +190,7 @@ class SystemdSupervisor(ShellSupervisor):
                 self._run("restore_start_timeout", path)
 
     def _run(self, function: str, *arguments: object) -> str:
+        """Call a shell function of `CONTROL` on the host for the member's unit, and return its output."""
         return self._machine.run(CONTROL.call(function, *arguments, unit=self.host.service))
 
     def _typed(self, *words: str) -> str:

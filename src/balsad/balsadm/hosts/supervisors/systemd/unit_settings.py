@@ -3,6 +3,9 @@
 Variables, environment files and the working directory come from systemd. It does not report how arguments are quoted,
 so they are split from the text of `ExecStart=`, which `supervisor.py` has compared with systemd's report.
 A file that a package owns or another unit reads is not edited, but overridden by a drop-in.
+
+The `_with_*` methods are the edits that `MemberSettings` calls. Each returns changed settings, and raises KeyError
+if the edit is not possible.
 """
 
 from __future__ import annotations
@@ -65,6 +68,7 @@ class UnitSettings(MemberSettings):
 
     @property
     def _whole_command(self) -> list[str]:
+        """The words of `ExecStart=` after expansion, including any shell or launcher."""
         return unit.expand(self.exec_start[1].value, self.environ, self.specifiers)
 
     @property
@@ -158,6 +162,7 @@ class UnitSettings(MemberSettings):
         return replace(edited, unit_paths=(main, *sorted(drop_ins, key=os.path.basename)))
 
     def _refusal(self, changes: Changes, names: str) -> Problem:
+        """Explain why an edit has failed: a wrapper hides the flags, or a flag comes from a variable."""
         path, command = self.exec_start
         facts = {"member": self.member, "path": path}
         if not self.config_path:

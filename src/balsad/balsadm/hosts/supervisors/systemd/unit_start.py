@@ -108,6 +108,7 @@ def _unit_tests(report: unit.Report) -> Iterator[_Test]:
 
 
 def _path_tests(report: unit.Report, host: MemberHost) -> Iterator[_Test]:
+    """Yield the tests for the required paths, except those that may be different at the next start."""
     for name, function, path in _required_paths(report):
         if path.startswith("/") and not _may_change(path, host):
             yield f"{name}={path}", [function, path]

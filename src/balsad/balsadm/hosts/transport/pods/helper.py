@@ -85,6 +85,7 @@ class Helpers:
         self._names: dict[tuple[str, bool], str] = {}
         """The helpers' names, by the member's pod and whether they mount its data."""
         self._shells: dict[tuple[str, ...], ConnectionPool] = {}
+        """The open shells, by the `kubectl exec` command that starts them."""
         self._mutexes: dict[tuple[str, bool], threading.Lock] = defaultdict(threading.Lock)
         self._lasting: set[str] = set()
         """The IDs of containers that were seen to keep running."""
@@ -98,6 +99,7 @@ class Helpers:
         statefulset.cleanups.callback(Cleanup(statefulset.kubectl.command(*delete)).close)
 
     def shells(self, name: str, *, with_data: bool) -> ConnectionPool:
+        """Return the pool of shells in a member's helper. The helper is started first if it does not run."""
         command = tuple(self.command(name, with_data=with_data))
         with self._mutexes[name, with_data]:
             if command not in self._shells:
@@ -149,6 +151,7 @@ class Helpers:
         self._delete(f"{POD_LABEL}={name},{_PROCESS_LABEL}!={self._process}")
 
     def _delete(self, selector: str) -> None:
+        """Delete the helpers that match a label selector, and wait up to `_DELETE_S` for them to be gone."""
         deadline = time.monotonic() + _DELETE_S
         for helper in self._api.request("GET", f"pods?labelSelector={selector}")["items"]:
             self._api.delete_pod(helper)
@@ -230,6 +233,7 @@ _helpers_mutex: Final = threading.Lock()
 
 
 def helpers_for(statefulset: StatefulSet) -> Helpers:
+    """Return this process's only `Helpers` for a StatefulSet."""
     with _helpers_mutex:
         return _helpers(statefulset)
 
@@ -307,9 +311,11 @@ def _volume_for_helper(volume: Resource, claims: Collection[str] | None) -> Reso
 
 
 def _claims(pod: Resource) -> set[str]:
+    """Return the names of the PersistentVolumeClaims among a pod's volumes."""
     sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes", ()))
     return {source["claimName"] for source in sources if source}
 
 
 def _unschedulable(pod: Resource) -> Resource | None:
+    """Return the pod's condition that says why it cannot be scheduled, or None."""
     return next((item for item in pod["status"].get("conditions", ()) if item.get("reason") == "Unschedulable"), None)

@@ -69,6 +69,7 @@ class MemberPod:
 
     @cached_property
     def server(self) -> EtcdServer:
+        """The server that the pod runs, from its flags, its variables and a mounted config file."""
         settings = MemberSettings(
             arguments=("etcd", *self._flags()),
             environment=self.environment,
@@ -114,12 +115,13 @@ class MemberPod:
 
     @property
     def claim_templates(self) -> dict[str, Resource]:
-        """By the name of this pod's claim."""
+        """The StatefulSet's volume claim templates, by the name of the claim that each gives this pod."""
         templates = self.statefulset.resource["spec"].get("volumeClaimTemplates", ())
         return {f"{template['metadata']['name']}-{self.name}": template for template in templates}
 
     @cached_property
     def volumes(self) -> dict[str, Resource]:
+        """The pod's volumes by name, including those from the claim templates."""
         volumes = {volume["name"]: volume for volume in self.pod["spec"].get("volumes", ())}
         for claim, template in self.claim_templates.items():
             name = template["metadata"]["name"]
@@ -128,6 +130,7 @@ class MemberPod:
 
     @cached_property
     def mounts(self) -> list[Resource]:
+        """The volume mounts of etcd's container, with each `subPathExpr` expanded to a `subPath`."""
         mounts = [dict(mount) for mount in self.container.get("volumeMounts", ())]
         for mount in mounts:
             if "subPathExpr" in mount:
@@ -163,7 +166,10 @@ def file_sources(volume: Resource) -> Iterator[tuple[str, Resource]]:
 
 
 def _source(item: Resource, suffix: str = "") -> tuple[str, Resource] | None:
-    """`secret/NAME` or `configmap/NAME`, with the fields of the reference."""
+    """Return `secret/NAME` or `configmap/NAME` with the reference's fields; None if the item names neither.
+
+    `suffix` completes the field's name: `secret` in a volume, `secretRef` in `envFrom`, `secretKeyRef` in `env`.
+    """
     for kind in ("secret", "configMap"):
         if fields := item.get(kind + suffix):
             return f"{kind.lower()}/{fields.get('name') or fields['secretName']}", fields
