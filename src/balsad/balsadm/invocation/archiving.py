@@ -1,4 +1,9 @@
-"""Builds an archiver from a command's flags and the cluster file, for `backup follow` and the guard."""
+"""Builds an archiver from a command's flags and the cluster file, for `backup follow` and the guard.
+
+The *archiver* stores every change of the cluster in the backup target, in files called *segments*. A `Packer`
+compresses and encrypts them for the *recipients*, which are public keys. The *spool* is this machine's state for a
+target.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +44,8 @@ TIMINGS: Final = Timings()
 
 @dataclass(frozen=True, slots=True)
 class _Settings:
+    """One reading of the settings that can change while the archiver runs."""
+
     connection: Connection
     packer: Packer
     cluster_id: str
@@ -65,7 +72,10 @@ class _LiveSettings:
         """The version of the cluster file, and the settings that were read from it."""
 
     def get(self) -> _Settings:
-        """Raises Problem while the file is invalid: segments then wait, instead of being stored unencrypted."""
+        """Return the current settings, and read them again if the cluster file has changed.
+
+        Raises Problem while the file is invalid: segments then wait, instead of being stored unencrypted.
+        """
         version, cached = self._file_version(), self._cached
         if cached is None or cached[0] != version:
             cached = self._cached = version, self._read()
@@ -117,6 +127,7 @@ class _LiveSettings:
         return stat and (stat.st_ino, stat.st_mtime_ns, stat.st_size)
 
     def _read(self) -> _Settings:
+        """Read the cluster file and the recipients, without the cache. Raises Problem."""
         connection = self._connection
         if connection.cluster is not None:
             current = connection_of(self._context.flags, os.environ, config.load(os.environ))
@@ -196,6 +207,7 @@ def describe_reason(context: Context, reason: str) -> str:
 
 
 def log_event(context: Context, event: events.Event) -> None:
+    """Log an event with the time, and mark it if it concerns the second target."""
     text = describe(context, event)
     if context.selects_copy:
         text = context.text("follow.in-copy", text=text)

@@ -65,11 +65,14 @@ class Context:
             self.output.backup_flags = self.given("target", "target-option", "identity")
         self.selects_copy = False
         """Whether `backups` are those of the second target."""
+        # The session calls these hooks: one to fill in its connection, and one before it connects.
         self.session.complete = self._complete
         self.session.before_connecting = self.announce_cluster
         self._pods: Connection | None = None
+        """The connection that --kubernetes has found. It is reused unless it is a cluster of the cluster file."""
         self._has_announced = False
         self._has_borrowed = False
+        """Whether the note about a member's borrowed certificates has been printed."""
         self._yes_accepts_loss = UNATTENDED not in os.environ
         """--yes accepts a loss of writes only if an operator has chosen this repair."""
 
@@ -116,6 +119,7 @@ class Context:
 
     @property
     def _follows_cluster(self) -> bool:
+        """Whether this command compares the cluster with the cluster file, in case it was rebuilt or moved."""
         is_offline = self.given("print", "to-dir", "to-file") or self.name == "recover clean"
         return self.name.startswith(_FOLLOW_THE_CLUSTER) and not is_offline
 
@@ -131,6 +135,7 @@ class Context:
 
     @property
     def backups(self) -> BackupSettings:
+        """The backup settings, with this command's flags. Raises Problem for an empty --target or --recipient."""
         from balsad.balsadm.backup.configuration.settings import OVERRIDES, BackupSettings
 
         overrides = {name: value for name, value in self.requested.items() if name in OVERRIDES}
@@ -163,6 +168,7 @@ class Context:
 
     @property
     def sources(self) -> Sources:
+        """Where this command finds earlier states of the cluster."""
         from balsad.balsadm.invocation.points import make_sources
 
         return make_sources(self)

@@ -1,4 +1,9 @@
-"""`ContinuousBackup`: keeps an archiver running for one target, for `backup follow` and the guard."""
+"""`ContinuousBackup`: keeps an archiver running for one target, for `backup follow` and the guard.
+
+It runs two more threads. One publishes this process's role in the target (`Presence`), and restarts a failing
+archiver whose files have changed. The other responds to an *installer*, such as `protect`, which waits to see that
+the service it has just started can take a backup (`Handshake`, installation.py).
+"""
 
 from __future__ import annotations
 
@@ -26,12 +31,16 @@ from balsad.base.small_files import read_small_file
 _POLL_S: Final = 0.5
 _LAST_RECORD_S: Final = 5.0
 _DISPLACED_S: Final = 3600.0
+"""The published record counts how often another archiver has replaced this one within this time."""
 _FAILURE_S: Final = 10.0
 """How long an error must last before an installer is told that the service does not work."""
 
 
 class ContinuousBackup:
-    """`run` blocks; all other methods may be called from any thread."""
+    """`run` blocks; all other methods may be called from any thread.
+
+    `on_event` receives the archiver's events. `retry_s` is the pause after a failed start.
+    """
 
     def __init__(self, context: Context, on_event: events.Listener, retry_s: float) -> None:
         self.archiver: Archiver | None = None
@@ -39,7 +48,9 @@ class ContinuousBackup:
         self._context, self._on_event, self._retry_s = context, on_event, retry_s
         self._stop = threading.Event()
         self._reconfigure = threading.Event()
+        """Set to end the current archiver or pause, so that `_archive` builds a new one or sees `_stop`."""
         self._is_archiving = False
+        """Whether the archiver has last announced that it is the active one, and not a standby."""
         self._has_backup_failed = False
         """Whether the last full backup failed. It outlives the archiver, whose successor may find that none is due."""
         self._failures: dict[type[events.Failure], tuple[float, Problem]] = {}
@@ -121,6 +132,10 @@ class ContinuousBackup:
         return archiver
 
     def _listen(self, event: events.Event) -> None:
+        """Update the recorded failures and the role from an event of the archiver, and pass the event on.
+
+        `BackupNotDue` is passed on only after a failed backup, whose alert it ends.
+        """
         if isinstance(event, events.BackupNotDue) and not self._has_backup_failed:
             return
         if isinstance(event, events.BackupFailed | events.BackupFinished | events.BackupNotDue):
@@ -150,7 +165,7 @@ class ContinuousBackup:
         with self._backup_lock:
             while self._last_backup[0] < since:
                 result = run_backup(context, "run", BACKUP_FLAGS)
-                if "made_by" not in result:
+                if "made_by" not in result:  # the field is set if another process has made the backup
                     self._last_backup = time.time(), result["name"]
                 elif not age_s_max:
                     return str(result["name"])
@@ -187,6 +202,7 @@ class ContinuousBackup:
     # ---- installers
 
     def _serve_installers(self) -> None:
+        """Poll for an installer's request, and respond to it once the archiver works or has failed."""
         context = self._context
         handshake = Handshake(context.name.split()[-1], context.session.connection.title, is_copy=context.selects_copy)
         while not self._stop.wait(_POLL_S):
@@ -210,7 +226,7 @@ class ContinuousBackup:
                     return None
                 settings, name = context.backups, self._last_backup[1]
                 if name and settings.target().get(f"{name}/{FILE_NAME}") is None:
-                    self._last_backup = (0.0, "")
+                    self._last_backup = (0.0, "")  # that backup is no longer in the target
                 name = self._take_backup(context, settings.every_s(context.flag("every")))
                 return Response(request.nonce, name, is_standby=is_standby)
             except FAILURES as error:

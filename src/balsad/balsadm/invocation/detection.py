@@ -92,6 +92,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     own = [url for member in members for url in endpoints_from_here(member)] if first.is_configured else [LOCAL]
     if first.is_running and not isolated:
         own += loopback_endpoints(first.server)
+    # The peers come from the member list in the local database. Without a usable one, `initial-cluster` serves.
     initial = list(_initial_endpoints(first))
     stored = _stored_members(first.server)
     peers = _first_client_urls(stored)
@@ -207,6 +208,7 @@ def _initial_endpoints(member: InstalledMember) -> Iterator[str]:
 def _several_clusters(
     clusters: Sequence[Sequence[InstalledMember]], members: Sequence[InstalledMember], texts: Texts, command: str
 ) -> Problem:
+    """Return the refusal that lists this machine's clusters, each with the command that selects it."""
     lines, listed = [], []
     for first, *_ in clusters:
         name, endpoints = first.server.name, ",".join(endpoints_from_here(first))
@@ -237,6 +239,7 @@ def borrow_certificates(given: Connection) -> Connection:
 
 
 def _is_publicly_trusted(url: str) -> bool:
+    """Whether the system's CAs accept the server at this URL, so that no file has to be borrowed."""
     parts = urlsplit(url)
     with (
         suppress(OSError, ValueError),
@@ -300,6 +303,7 @@ def client_files(server: EtcdServer, machine: Machine) -> dict[str, str]:
 
 
 def _is_for_clients(machine: Machine, path: str) -> bool:
+    """Whether the certificate at this path may be used for client authentication, and has not expired."""
     try:
         text = read_file(machine.without_data(), path)
         from balsad.balsadm.base import pem

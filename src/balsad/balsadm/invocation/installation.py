@@ -2,6 +2,10 @@
 
 write the cluster file and the units -> start the job -> it reports a backup in each target -> restore test
                                                                any failure: the earlier files and job are put back
+
+A *job* is a backup timer, or a service that archives continuously. It reports through a `Handshake`, one for each
+target. Of several archivers, one holds the *turn* and is active; it shows that it works by writing *pulses* to the
+target.
 """
 
 from __future__ import annotations
@@ -94,13 +98,18 @@ class Installation:
         self._was_enabled, self._was_active = systemd.is_enabled(self.unit), systemd.is_active(self.unit)
         self._changes_settings = earlier is None or earlier.settings != job.cluster.settings
         self._invocation = ""
+        """systemd's ID of the service's observed run. It selects the log, and changes at a restart."""
 
     @property
     def is_needed(self) -> bool:
+        """Whether a file or a setting would change, or the unit is not enabled and active."""
         return bool(self.files) or self._changes_settings or not (self._was_enabled and self._was_active)
 
     def run(self, *, restarts: bool) -> list[Observed]:
-        """Without `restarts`, a job that is installed as wanted is only observed."""
+        """Install and start the job, and return what it has stored in each target. A lock allows one run at a time.
+
+        Without `restarts`, a job that is installed as wanted is only observed.
+        """
         path = os.path.join(state_dir(os.environ, "jobs"), "lock")
         with os_errors_as("system", path=path):
             lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, PRIVATE_FILE)
@@ -143,6 +152,7 @@ class Installation:
             raise
 
     def show_log(self) -> list[str]:
+        """Print and return the log of the observed run of the service."""
         lines = systemd.read_log(self._service, self._invocation) if self._invocation else []
         for line in lines:
             self._context.output.line(f"  {line}")
@@ -157,6 +167,7 @@ class Installation:
             cluster_file.update_cluster(cluster.path, cluster.name, changes)
 
     def _undo(self, saved: SavedFiles, *, has_started: bool) -> None:
+        """Put the earlier files back, and return the unit to its earlier state. A failure of that is only reported."""
         output = self._context.output
         try:
             if has_started:
@@ -178,6 +189,7 @@ class Installation:
     # ---- observation
 
     def _observe(self) -> list[Observed]:
+        """Ask the job for a backup in each target, wait for its responses, and verify those backups."""
         job, output = self._job, self._context.output
         overrides = {name: value for name, value in (("target", job.target), ("identity", job.identity)) if value}
         targets = BackupSettings(self._context.session, overrides).each_target()
@@ -212,6 +224,7 @@ class Installation:
         raise Problem("job-silent", unit=self._service)
 
     def _ask_service(self, handshakes: Sequence[Handshake]) -> list[Response]:
+        """Wait for the service to respond for every target. Raises Problem if it fails, ends or stays silent."""
         service, started_s = self._service, time.monotonic()
         self._invocation = systemd.invocation_id(service)
         for handshake in handshakes:
@@ -273,6 +286,8 @@ class Installation:
             turn = store.turn()
             guards = [own for own in read_guards(target, name, archive.items) if own.host == turn.host]
             is_outdated = any(own.role == Role.ACTIVE and generation.updates_for(own.settings) for own in guards)
+            # Wait while there is no active archiver with the current policy. Then note its newest pulse, and wait for
+            # another. An archiver of an earlier release writes none, and is accepted with a finding.
             if not turn.runner or is_outdated or generation.is_replaced_key(turn.candidate.recipients):
                 watched = None
             elif not turn.candidate.pulse_s:
@@ -312,7 +327,7 @@ class Installation:
 
 
 def forget_own_guard(context: Context) -> None:
-    """After this host's guard was removed, so that the others do not report it as lost."""
+    """Delete the records of this host's guard after its removal, so that the others do not report it as lost."""
     name, host = context.session.connection.name, socket.gethostname()
     try:
         for settings in BackupSettings(context.session, {}).each_target():

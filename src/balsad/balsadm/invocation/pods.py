@@ -28,7 +28,11 @@ from balsad.errors import PermissionDeniedError, UserEmptyError
 
 
 def connect_to_pods(context: Context) -> Connection:
-    """For a command that saves nothing. A StatefulSet that is in the cluster file keeps its name and its backups."""
+    """Return the connection for --kubernetes, for a command that saves nothing.
+
+    A StatefulSet that is in the cluster file keeps its name and its backups. Any other is discovered, and the
+    session is switched to it.
+    """
     session = context.session
     context.reject_flags("cluster", "discovery-srv", because="--kubernetes")
     statefulset = _open(context)
@@ -36,7 +40,7 @@ def connect_to_pods(context: Context) -> Connection:
         if (table := cluster.settings.get("kubernetes", {})).get("uid") == statefulset.settings["uid"]:
             cluster = replace(cluster, settings={**cluster.settings, "kubernetes": table | _options(context)})
             return with_flags(connection_of_cluster(cluster), context.flags)
-    needs_login = session.needs_login
+    needs_login = session.needs_login  # `discover` turns it off
     with context.output.muted():
         _, members = discover(context, statefulset)
     session.reconnect(replace(session.connection, cluster=None, replicas=members))
@@ -45,10 +49,12 @@ def connect_to_pods(context: Context) -> Connection:
 
 
 def _options(context: Context) -> dict[str, str]:
+    """Return the given flags that are also settings of the cluster file's `kubernetes` table."""
     return {name: value for name in ("container", "helper-image") if (value := context.flag(name))}
 
 
 def _open(context: Context) -> StatefulSet:
+    """Open the StatefulSet that the flags name, and record its UID in its settings."""
     for name in KUBERNETES_FLAGS:
         if context.given(name) and not context.flag(name):
             raise Problem("empty-value", code=USAGE, name=f"--{name}")
@@ -89,7 +95,7 @@ def _login(context: Context) -> dict[str, str]:
         command = Kubectl(namespace="default").command("config", "current-context")
         done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
         if done.returncode and "KUBERNETES_SERVICE_HOST" in os.environ:
-            return {}
+            return {}  # inside a pod, kubectl uses the service account
         if done.returncode:
             raise Problem("no-context", code=USAGE, reason=done.stderr.strip().removeprefix("error: "))
         name = done.stdout.strip()
@@ -140,4 +146,5 @@ async def _stores_itself(context: Context, statefulset: StatefulSet) -> bool:
         context.output.note("cluster.cannot-read")
         return False
     uid = statefulset.settings["uid"].encode()
+    # An encrypted value hides the UID, and is assumed to be this StatefulSet.
     return any(uid in item.value or item.value.startswith(b"k8s:enc:") for item in response.kvs)

@@ -1,4 +1,9 @@
-"""The steps of `balsadm protect` that use the cluster, the targets or this host. All of them raise Problem."""
+"""The steps of `balsadm protect` that use the cluster, the targets or this host. All of them raise Problem.
+
+A `Draft` is the backup policy that `protect` is about to save, with any new key and secret files. `draft.stored` has
+the present state of each target, in the order of `policies`. A `Publication` records the policy in a target for the
+other guards, and is withdrawn if the installation fails. A *partner* is a working guard on another host.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +44,7 @@ from balsad.balsadm.invocation.installation import Installation, Observed
 def finish_draft(
     context: Context, draft: Draft, identity: ClusterIdentity, directory: str, earlier: KnownCluster | None
 ) -> None:
+    """Complete the draft. If that fails while the second target has not been read, add a note that names it."""
     has_guard = earlier is not None and any(own.job.kind is JobKind.GUARD for own in installed_jobs(earlier))
     try:
         finish(draft, identity, directory, has_guard=has_guard)
@@ -70,6 +76,10 @@ def require_own_history(context: Context, draft: Draft, identity: ClusterIdentit
 
 
 def plan_password_file(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:
+    """Add to `settings` and to the draft a file at `path` with etcd's password, so that the guard can log in.
+
+    No file is needed without a user, or if a Kubernetes Secret or the cluster file already supplies the password.
+    """
     connection = context.session.connection
     in_secret = "password" in settings.get("kubernetes", ()) and not context.given("user", "password")
     if not connection.user or in_secret:
@@ -88,6 +98,7 @@ def install_guard(
     installation: Installation,
     publications: Sequence[Publication],
 ) -> list[Observed]:
+    """Check the targets, write any new key, publish the policy, and install the guard. Returns what it has stored."""
     output, host = context.output, socket.gethostname()
     for policy, state in zip(policies, draft.stored, strict=True):
         target = policy.with_mount_check(state.archive.target)  # The policy's secret files do not exist yet.

@@ -3,6 +3,10 @@
     survey -> the first situation -> its question, if it has one -> its action -> survey again
 
 It ends when the cluster is healthy or needs the operator. It runs no action twice, and --yes answers no question.
+
+A *situation* is a row of the table in `survey/table`: what is wrong, with an action or a question. `Answers` are
+what the operator has said by flags or at prompts: which members are gone, their new addresses, and the source of the
+data. A `report` is the result of one survey.
 """
 
 from __future__ import annotations
@@ -89,24 +93,34 @@ class Dialog(Protocol):
 
     is_interactive: bool
 
-    def describe(self, report: Examination, situation: Situation) -> None: ...
+    def describe(self, report: Examination, situation: Situation) -> None:
+        """Show the situation that a survey has found."""
 
-    def agrees(self, situation: Situation) -> bool: ...
+    def agrees(self, situation: Situation) -> bool:
+        """Ask whether to run the action that the situation offers."""
 
-    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext: ...
+    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
+        """Ask the situation's question. Returns the updated answers, or a command that the operator has chosen."""
 
-    def run(self, chosen: ChosenContext) -> None: ...
+    def run(self, chosen: ChosenContext) -> None:
+        """Run the command that the operator has chosen as an answer."""
 
-    def announce(self, situation: Situation, action: Operate) -> None: ...
+    def announce(self, situation: Situation, action: Operate) -> None:
+        """Show which repair follows, and its command."""
 
-    def announce_start(self, situation: Situation) -> None: ...
+    def announce_start(self, situation: Situation) -> None:
+        """Say that members are about to be started."""
 
-    def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None: ...
+    def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
+        """Say what the operator must do. `has_failed`: the situation's action was tried, and has not helped."""
 
-    def conclude(self, report: Examination, *, has_changed: bool) -> None: ...
+    def conclude(self, report: Examination, *, has_changed: bool) -> None:
+        """Show the final state. `has_changed`: this run has taken at least one step."""
 
 
 class Recovery:
+    """One run of `recover`. `make_claim` creates each operation's claim in the backup target."""
+
     def __init__(self, context: Context, answers: Answers, dialog: Dialog, make_claim: ClaimFactory) -> None:
         self.context, self.output, self.session = context, context.output, context.session
         self.answers = answers
@@ -115,10 +129,13 @@ class Recovery:
         self._host_surveys = HostSurveys()
         """What the last survey has read from the hosts."""
         self.steps: list[dict[str, object]] = []
+        """What has been run, for the JSON result: each step's command, action, exit code and result."""
         self.attempted: set[RecoveryAction] = set()
+        """The actions that have been run. One that is needed again has failed, and is left to the operator."""
         self.outdated: set[RecoveryAction] = set()
         """Actions that were planned, but never began. Each may be planned once more."""
         self.has_used_source = False
+        """Whether a repair has used the source that the operator has named."""
         self._earlier_states: set[str] = set()
         """The copies that a later one has continued. A merge of them would revive the keys deleted in between."""
 
@@ -151,7 +168,7 @@ class Recovery:
                 return
             if situation.id is SituationId.UNFINISHED_REBUILD:
                 self._advise_on_clients(report)
-            if action in self.attempted:
+            if action in self.attempted:  # `_operate` takes it out again if its plan was outdated
                 self._forget_answers(situation)
             report, situation = self._settled()
         self._conclude(report, situation)
@@ -189,6 +206,7 @@ class Recovery:
     # ---- survey
 
     def _survey(self) -> tuple[Examination, Situation]:
+        """Survey the cluster, and once more if its quorum has returned meanwhile."""
         report, situation = self._survey_once()
         if self._has_returned(report):
             with self.output.muted():
@@ -196,6 +214,7 @@ class Recovery:
         return report, situation
 
     def _survey_once(self) -> tuple[Examination, Situation]:
+        """Examine the cluster and its hosts, update the answers, and return the report and the first situation."""
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         checks = [*_CHECKS, *_ALSO_REPORTED]
@@ -336,6 +355,7 @@ class Recovery:
                 settle_after_rebuild(self.context, files)
 
     def _keep_current(self, report: Examination) -> None:
+        """After a confirmation, record that the operator keeps the cluster's data and declines the other copies."""
         declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
         text_id = "step.keep-current" if declined else "step.accept-setback"
         plan = [self.context.text(text_id, copies=self._name_briefly(declined))]
@@ -355,6 +375,10 @@ class Recovery:
         return self.context.text("copy.with-earlier", names=", ".join(last), count=len(names) - len(last))
 
     def _operate(self, report: Examination, situation: Situation, action: Operate) -> None:
+        """Run an operation as a step of this command, and record its result.
+
+        If its plan proves to be outdated, the action is taken out of `attempted`, so that `run` can plan it again.
+        """
         if action.needs_root and not self.session.connection.user:
             self._require_login()
         self._follow_hosts(report)
@@ -436,6 +460,7 @@ class Recovery:
             self.session.add_endpoints(urls)
 
     def _start(self, report: Examination, situation: Situation) -> None:
+        """After a confirmation, start the situation's stopped members, restart the hung ones, and wait for them."""
         hosts = [report.visits[name].installation.host for name in situation.members]
         hung = _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}

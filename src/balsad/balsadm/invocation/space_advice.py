@@ -49,6 +49,7 @@ def report_responsible(output: Output, tree: Subtree | None, total: int) -> None
 
 
 def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
+    """Add the prefix that has most of the `total` bytes to the situation and to the JSON result."""
     kind = kind_name(tree.kind_directory)
     output.result["responsible"] = {"prefix": tree.prefix, "kind": kind, "keys": tree.keys, "size": tree.size}
     output.add_situation(describe_responsible(output.text, tree, total))
@@ -61,6 +62,7 @@ def report_contents(
     from balsad.balsadm.history.space.contents import shares
 
     found = shares(path)
+    # A share is the part of the file under one prefix. `left` is what would remain after a compaction.
     total, left = sum(share.size for share in found), sum(share.size_left for share in found)
     output.result["shares"] = [
         {"prefix": share.prefix, "bytes": share.size, "revisions": share.revisions, "keys": len(share.latest)}
@@ -96,7 +98,10 @@ def report_contents(
 def advise_on_compaction(
     session: ClusterSession, output: Output, member: MemberStatus, *, has_read_keys: bool = True
 ) -> None:
-    """For a database that history has filled."""
+    """For a database that history has filled, advise how to set the member's automatic compaction.
+
+    `has_read_keys` is False if the caller has not read the keys, which would show whether the data is Kubernetes'.
+    """
     from balsad.balsadm.hosts.transport.ssh import without_prompts
     from balsad.balsadm.operations.engine.intent import known_member
     from balsad.balsadm.survey.member_search.member_hosts import inspect_member

@@ -1,4 +1,8 @@
-"""Creates a new cluster from a surviving member, a member's damaged files, a backup or a file."""
+"""Creates a new cluster from a surviving member, a member's damaged files, a backup or a file.
+
+`rebuild_cluster` is the entry point. If the source is a member, it runs the planner at once. Any other source is
+first opened as a db file by `restore_cluster`. `launcher.survey` is None unless `recover` has chosen this repair.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ from balsad.balsadm.texts import Note
 
 
 def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
-    """Returns where the new cluster's data came from."""
+    """Plan, confirm and run a rebuild from the action's source. Returns where the new cluster's data came from."""
     if action.gone:  # the operator may have chosen that at a prompt
         routes.wait_only_once(expects_lost_hosts=True)
     context, runner = launcher.context, launcher.start()
@@ -86,6 +90,11 @@ def _copy_name(action: Rebuild) -> str:
 
 
 def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> RestoreOrigin:
+    """Rebuild the cluster from an opened db file.
+
+    A cluster with another ID than the recorded one is refused, unless it is the backed-up one without its data, or
+    `recover` has chosen this repair.
+    """
     context = launcher.context
     in_snapshot = members_of_source(context, source.path)
     try:
@@ -120,6 +129,7 @@ def old_leases(
 
 
 def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:
+    """Carry out the planner's rebuild, with the goal that the request implies. Returns the origin of the data."""
     request = planner.request
     goal = RebuildGoal(wanted=tuple(request.only or request.members.names), gone=request.action.gone)
     runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.make_plan, goal)
@@ -205,6 +215,7 @@ def origin_of(context: Context, source: OpenedSource | None) -> RestoreOrigin:
 
 
 def members_of_source(context: Context, path: str) -> Membership:
+    """Return the members of a db file. Its *zombies*, listed members that Raft has removed, are only reported."""
     members, zombies = members_and_zombies(path)
     for zombie in zombies:
         context.output.find("zombie-left-out", severity="info", about=zombie.name, member_id=zombie.id)
