@@ -86,6 +86,7 @@ def _without_finalizers(value: bytes, and_spec: bool) -> bytes:
 
 
 def _is_namespace(stored: Stored, and_spec: bool) -> bool:
+    """Whether `spec.finalizers` counts too: the object is a namespace, and the caller has asked for that list."""
     return and_spec and stored.kind == "Namespace"
 
 
@@ -94,6 +95,7 @@ def _paths(is_namespace: bool) -> tuple[tuple[int, ...], ...]:
 
 
 def _find(data: bytes, path: tuple[int, ...]) -> list[str]:
+    """Return the strings at a path of field numbers in a protobuf message."""
     values = [field for number, field in fields(data, 0, len(data)) if number == path[0] and isinstance(field, bytes)]
     if len(path) == 1:
         return [name.decode() for name in values]
@@ -117,6 +119,7 @@ def _cut(data: bytes, path: tuple[int, ...]) -> bytes:
 
 
 def _json_lists(document: dict[str, Any], is_namespace: bool) -> list[Any]:
+    """Return the finalizers of a JSON object: those of its metadata and, for a namespace, those of its spec."""
     places = [document.get("metadata"), document.get("spec") if is_namespace else None]
     return [name for place in places if isinstance(place, dict) for name in place.get("finalizers") or []]
 

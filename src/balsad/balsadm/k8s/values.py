@@ -22,6 +22,7 @@ _DEPTH_MAX: Final = 100
 _MANAGED: Final = "managedFields"
 
 Raw = int | bytes
+"""One occurrence of a protobuf field: an integer for a varint, and otherwise its bytes."""
 
 
 def decode(value: bytes, *, revision: int = 0, managed_fields: bool = False) -> dict[str, Any]:
@@ -73,7 +74,10 @@ def decode_metadata(value: bytes) -> dict[str, Any]:
 
 
 def _message(data: bytes, at: int, depth: int, *, without: str = "") -> dict[str, Any]:
-    """The fields of message `at`. Raises: WireError."""
+    """Decode a protobuf message whose type has the index `at` in the table. `without` is a field to skip.
+
+    Raises: WireError.
+    """
     if depth > _DEPTH_MAX:
         raise WireError("messages within messages")
     raw_fields: dict[int, list[Raw]] = {}
@@ -84,7 +88,7 @@ def _message(data: bytes, at: int, depth: int, *, without: str = "") -> dict[str
         if without and field.name == without:
             continue
         value = _value(field.shape, raw_fields.get(field.number, []), depth)
-        if not field.name:
+        if not field.name:  # an embedded struct, whose fields JSON shows inline
             out.update(value or {})
         elif not _is_left_out(field, value, raw_fields):
             out[field.name] = value

@@ -80,6 +80,7 @@ def _escaped(char: str) -> str:
 
 
 def _node(value: Any) -> yaml.Node:
+    """Convert a plain value to PyYAML's nodes, with Go's order of keys and choice of quotes."""
     if isinstance(value, dict):
         keys = sorted(value, key=cmp_to_key(_compare))
         return yaml.MappingNode(_MAP, [(_node(key), _node(value[key])) for key in keys], flow_style=False)
@@ -91,6 +92,7 @@ def _node(value: Any) -> yaml.Node:
 
 
 def _scalar(value: float | bool | None) -> str:
+    """Format null, a boolean or a number as Go does: with an exponent only for a very small or large fraction."""
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -107,6 +109,7 @@ def _scalar(value: float | bool | None) -> str:
 
 
 def _style(text: str) -> str | None:
+    """Return PyYAML's style for a string: `"` for double quotes, `|` for a block, or None to leave it the choice."""
     if not text.isascii() and max(text) > "\uffff":
         # Go writes those as escapes, such as emoji.
         return '"'
@@ -136,5 +139,6 @@ def _compare(key: str, other: str) -> int:
 
 
 def _digits(text: str, at: int) -> str:
+    """Return the run of digits that begins at an offset; empty if there is none."""
     match = re.compile(r"\d*").match(text, at)
     return "" if match is None else match[0]
