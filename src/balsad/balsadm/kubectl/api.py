@@ -52,7 +52,7 @@ class Kubectl:
     kubeconfig: str = ""
 
     def command(self, *arguments: str) -> list[str]:
-        """Raises Problem if kubectl is not installed."""
+        """Return the command line that runs kubectl with these arguments. Raises Problem if it is not installed."""
         if shutil.which("kubectl") is None:
             raise Problem("no-kubectl", code=USAGE)
         variables = ["env", f"KUBECONFIG={self.kubeconfig}"] if self.kubeconfig else []
@@ -128,6 +128,7 @@ class Api:
         self._change_pod("DELETE", pod, {"preconditions": {"uid": pod["metadata"]["uid"]}})
 
     def exists(self, pod: Resource) -> bool:
+        """Whether this very pod still exists. One with the same name and another UID does not count."""
         current = self.find(f"pods/{pod['metadata']['name']}")
         return current is not None and current["metadata"]["uid"] == pod["metadata"]["uid"]
 
@@ -139,6 +140,7 @@ class Api:
                 raise
 
     def is_allowed(self, verb: str, resource: str) -> bool:
+        """Ask whether the user may apply a verb to a resource of the namespace, such as `create` to `pods/exec`."""
         name, _, subresource = resource.partition("/")
         attributes = {"namespace": self._kubectl.namespace, "verb": verb, "resource": name, "subresource": subresource}
         path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
@@ -150,10 +152,11 @@ class Api:
         if status == HTTPStatus.OK:
             return text
         if status not in (HTTPStatus.NO_CONTENT, HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
-            self._parse(status, text)
+            self._parse(status, text)  # raises the ApiError
         return ""
 
     def request(self, method: str, path: str, body: Resource | None = None) -> Resource:
+        """Send a request, and return the object in its JSON response."""
         return self._parse(*self._send(method, path, body))
 
     def _send(self, method: str, path: str, body: Resource | None) -> tuple[int, str]:
@@ -183,6 +186,7 @@ class Api:
             self._proxy.close()
 
     def _exchange(self, method: str, path: str, body: Resource | None) -> tuple[int, str]:
+        """Make one HTTP request through the proxy's socket, and update the clock offset from the `Date` header."""
         content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         with closing(HTTPConnection("localhost")) as connection:
             connection.sock = socket.socket(socket.AF_UNIX)
@@ -196,6 +200,7 @@ class Api:
             return response.status, response.read().decode(errors="replace")
 
     def _start_proxy(self) -> None:
+        """Start `kubectl proxy` unless it is running."""
         with self._mutex:
             if self._proxy is None or not self._proxy.is_running:
                 self.close()

@@ -41,6 +41,7 @@ class StatefulSet:
             namespace=self.namespace, context=settings.get("context", ""), kubeconfig=settings.get("kubeconfig", "")
         )
         self.cleanups = ExitStack()
+        """Closes what was opened for this StatefulSet, such as the proxy, port forwards and temporary files."""
         self._directory = tempfile.mkdtemp(prefix="balsadm-")
         self.cleanups.callback(Cleanup(["rm", "-rf", self._directory]).close)
         self.api = Api(self.kubectl, self._directory)
@@ -86,6 +87,7 @@ class StatefulSet:
         return next(filter(None, map(self.pod_named_by, (*hosts, name))), "")
 
     def pod(self, name: str) -> Resource | None:
+        """Read a pod as it is now. Returns None if it does not exist, or belongs to another owner."""
         pod = self.api.find(f"pods/{name}")
         return pod if pod is not None and self._owns(pod) else None
 
@@ -132,6 +134,7 @@ class StatefulSet:
         return matches[0]
 
     def container_status(self, pod: Resource) -> Resource:
+        """Return the status of etcd's container; one with an empty `state` if the pod reports none."""
         name, statuses = self.container(pod)["name"], pod.get("status", {}).get("containerStatuses", ())
         return next((status for status in statuses if status["name"] == name), {"state": {}})
 
@@ -160,6 +163,7 @@ class StatefulSet:
         return max(1, int(self.container_status(pod).get("restartCount", 0)))
 
     def age_s(self, timestamp: str) -> float:
+        """Return the seconds since a timestamp of Kubernetes, by the API server's clock."""
         return self.api.now - datetime.fromisoformat(timestamp).timestamp()
 
     def log_command(self, name: str, *options: str) -> str:
