@@ -32,6 +32,8 @@ _NAME: Final = re.compile(r"\w[\w.@:-]{0,63}", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class ClientFiles:
+    """The paths of the files that are written: `NAME.pem`, `NAME-key.pem` and `ca.pem`."""
+
     cert: str
     key: str
     cacert: str
@@ -53,6 +55,10 @@ class ClientCertificate:
 
 
 def issue_client_certificate(inventory: Inventory, name: str, days: int, keys: Sequence[KeyFile]) -> ClientCertificate:
+    """Create a key, and have it signed for the common name `name`. `keys` are CA keys that the operator has named.
+
+    It is refused if a member restricts the host names of clients, or would accept this name as that of a peer.
+    """
     servers = [member.server for member in inventory.members if member.server is not None]
     issuer = _find_client_issuer(inventory, keys)
     if hostnames := next(filter(None, (server.flags.get("client-cert-allowed-hostname") for server in servers)), ""):
@@ -71,7 +77,10 @@ def issue_client_certificate(inventory: Inventory, name: str, days: int, keys: S
 
 
 def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer:
-    """A CA that the peers do not trust is preferred, because its certificates cannot act as a member."""
+    """Choose a valid CA that all members trust for clients, and whose key is found.
+
+    A CA that the peers do not trust is preferred, because its certificates cannot act as a member.
+    """
     bundles, peer_bundles = _bundles(inventory, Trust.CLIENTS), _bundles(inventory, Trust.PEERS)
     if not bundles:
         raise next(iter(inventory.failures.values()), Problem("no-client-ca", code=REFUSED))
@@ -91,6 +100,7 @@ def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer
 
 
 def _bundles(inventory: Inventory, trust: Trust) -> list[tuple[x509.Certificate, ...]]:
+    """Return the certificates of each readable CA file that verifies this kind of party."""
     files = (file for file in inventory.files if any(use.trust is trust for use in file.uses))
     return [file.certificates for file in files if file.certificates]
 

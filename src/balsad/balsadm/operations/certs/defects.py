@@ -98,6 +98,7 @@ def ca_file_defects(inventory: Inventory, file: CertificateFile, now: datetime) 
     used = [ca for ca in file.certificates if any(pem.have_same_key(ca, link) for chain in chains for link in chain)]
     yield from bundle_defects(str(file), used, now)
     for finding in bundle_defects(str(file), [ca for ca in file.certificates if ca not in used], now):
+        # If no CA of the file is seen in use, none can be called retired, so the finding keeps its ID.
         yield replace(finding, id="ca-unused", severity="warning", remedy="") if used else replace(finding, remedy="")
 
 

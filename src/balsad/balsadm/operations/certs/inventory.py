@@ -26,6 +26,12 @@ from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
 
 
 class Role(StrEnum):
+    """What a file is used for.
+
+    SERVER and PEER are presented on the client port and on the peer port. CLIENT and PEER_CLIENT are presented by
+    whoever connects to those ports. CA is a bundle with which the other side is verified.
+    """
+
     SERVER = "server"
     PEER = "peer"
     PEER_CLIENT = "peer-client"
@@ -60,6 +66,7 @@ class Use:
     urls: tuple[str, ...] = ()
     """Where the member presents it, or where it is used to connect."""
     trust: Trust | None = None
+    """For a CA file, whose certificates it verifies."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -96,6 +103,8 @@ class CertificateFile:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
+    """All certificate files of a cluster. A file appears once for its host and path, with all of its uses."""
+
     members: Sequence[Installation]
     files: Sequence[CertificateFile]
     failures: Mapping[str, Problem]
@@ -103,6 +112,7 @@ class Inventory:
 
     @property
     def leaves(self) -> list[CertificateFile]:
+        """The readable files that hold a certificate with a key, as opposed to CA bundles."""
         return [file for file in self.files if file.key_path and file.certificates]
 
     def issuer_of(self, file: CertificateFile) -> x509.Certificate | None:
@@ -128,6 +138,7 @@ class Inventory:
 
 
 def take_inventory(members: Sequence[Installation], connection: Connection) -> Inventory:
+    """Read the files of all members at once, and balsadm's own. A member that fails is listed in `failures`."""
     failures: dict[str, Problem] = {}
 
     def read_files(member: Installation) -> list[CertificateFile]:
@@ -157,6 +168,7 @@ def _member_files(member: Installation) -> list[CertificateFile]:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
     machine, uses = machine_of(member.host).without_data(), list(_member_uses(member))
     data_dir = member.server.data_dir
+    # Files in the data dir, such as those of --auto-tls, are read separately: a helper pod must mount it for them.
     in_data_dir = [(path, use) for path, use in uses if data_dir and path.startswith(f"{data_dir}/")]
     files = _read_all(machine, [use for use in uses if use not in in_data_dir])
     files += _read_all(machine_of(member.host), in_data_dir)
@@ -192,6 +204,7 @@ def _member_uses(member: Installation) -> Iterator[tuple[str, Use]]:
             cert, key = (f"{server.data_dir}/fixtures/{fixtures}/{file}.pem" for file in ("cert", "key"))
         if cert:
             yield cert, Use(role=role, member=name, key_path=key, urls=urls)
+        # A member connects with its separate client certificate if it has one, and otherwise with the one above.
         if path(f"{prefix}client-cert-file"):
             cert, key = path(f"{prefix}client-cert-file"), path(f"{prefix}client-key-file")
             if role is Role.SERVER:
@@ -219,7 +232,10 @@ def _https(urls: Sequence[str]) -> tuple[str, ...]:
 
 
 def _read_all(machine: Machine, uses: Sequence[tuple[str, Use]]) -> list[CertificateFile]:
-    """Raises Problem if the host is unreachable."""
+    """Read each path once, with all of its uses. A file that cannot be read gets an `error`.
+
+    Raises Problem if the host is unreachable.
+    """
     files: dict[str, CertificateFile] = {}
     for path, use in uses:
         files.setdefault(path, CertificateFile(ssh=machine.ssh, path=path)).uses.append(use)

@@ -80,6 +80,7 @@ class Issuer:
         for item in template.extensions:
             if not isinstance(item.value, _NOT_COPIED):
                 builder = builder.add_extension(_with_usages(item.value, add_usages), item.critical)
+        # The last argument marks the extension as critical, which RFC 5280 requires if the subject is empty.
         if names := _edited_names(template, add_names, remove_names):
             builder = builder.add_extension(x509.SubjectAlternativeName(names), not (subject or template.subject))
         key_id = None if public_key else pem.extension(template, x509.SubjectKeyIdentifier)
@@ -116,6 +117,7 @@ class Issuer:
         return self._sign(builder)
 
     def _sign(self, builder: x509.CertificateBuilder) -> x509.Certificate:
+        """Sign a certificate with the CA's key on its host, and verify the result. Raises Problem."""
         ca_key = self.certificate.public_key()
         draft = builder.sign(*_stand_in(ca_key, self.key))
         content = draft.tbs_certificate_bytes
@@ -184,6 +186,7 @@ def signing_request(
 
 
 def _with_usages(extension: x509.ExtensionType, usages: Sequence[str]) -> x509.ExtensionType:
+    """Add usages to an ExtendedKeyUsage extension. Any other extension is returned unchanged."""
     if not isinstance(extension, x509.ExtendedKeyUsage):
         return extension
     return x509.ExtendedKeyUsage(dict.fromkeys([*extension, *(pem.USAGES[usage] for usage in usages)]))

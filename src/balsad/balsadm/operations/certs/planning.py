@@ -1,4 +1,9 @@
-"""Plans for `certs renew` and `certs install`. Nothing here changes a host. All functions raise Problem."""
+"""Plans for `certs renew` and `certs install`. Nothing here changes a host. All functions raise Problem.
+
+`renewals` (the cluster's own CA) or `installations` (certificates from an external CA) decides on the
+`Replacement`s. `plan_replacement` turns those into files to write and members to restart. A *leaf* is a certificate
+with a key, and a *bundle* is a CA file. To *extend* a CA is to sign it again with the same key and a later expiry.
+"""
 
 from __future__ import annotations
 
@@ -151,6 +156,7 @@ def _is_own_ca(inventory: Inventory, certificate: x509.Certificate) -> bool:
 
 
 def _require_longer(ca: x509.Certificate, days: int) -> None:
+    """Refuse a lifetime that would not extend the CA. 0 selects the default, and is always accepted."""
     left = (pem.expiry(ca) - datetime.now(UTC)).days
     if 0 < days <= left:
         raise Problem("ca-days-shorter", code=REFUSED, subject=ca.subject.rfc4514_string(), days=days, left=left)
@@ -163,6 +169,7 @@ def _versions(inventory: Inventory, ca: x509.Certificate) -> list[x509.Certifica
 
 
 def _matching_key(file: CertificateFile) -> KeyFile:
+    """Return the key of a leaf's file, after checking that it belongs to the certificate."""
     key = KeyFile(file.ssh, file.key_path)
     if not key.matches(file.certificates[0].public_key()):
         raise Problem("key-unusable", code=REFUSED, key=str(key))
@@ -187,6 +194,7 @@ def request_paths(inventory: Inventory, directory: str, options: RenewOptions) -
 def write_request(
     path: str, file: CertificateFile, add_names: Sequence[str] = (), add_usages: Sequence[str] = ()
 ) -> None:
+    """Write a signing request for a leaf's existing key to a local path, with the names and usages that it lacks."""
     request = signing_request(file.certificates[0], _matching_key(file), add_names, add_usages)
     with os_errors_as("system", path=path):
         make_directory(os.path.dirname(path) or ".")
@@ -325,6 +333,8 @@ def plan_replacement(
     if any(item.issuer for item in replacements):
         on_all([machine_of(member.host) for member in members], require_same_clock)
     running, crashed = _running_and_crashed(output, inventory, members)
+    # `stale` members run with a CA that is replaced. They restart in turn (`roll`), or else with the crashed members
+    # all at once (`together`).
     bundles = [file for file in files if Role.CA in file.roles]
     stale = _with_stale_ca(inventory, running, bundles, outdated)
     require_startable(inventory, [member.name for member in (*stale, *crashed)])
@@ -404,6 +414,7 @@ def _has_expired_ca(
 
 
 def _serving_endpoints(cluster: ClusterClient, files: Sequence[CertificateFile]) -> tuple[str, ...]:
+    """Return the client URLs that serve now, among the endpoints and those at which these files are presented."""
     server_uses = [use for file in files for use in file.uses if use.role is Role.SERVER]
     served = [url for use in server_uses for url in use.urls]
     return tuple(cluster.serving([*cluster.client.endpoints, *served]))

@@ -203,6 +203,8 @@ class NotPresentedError(Problem):
 
 
 class Renewal(RollingOperation[RenewalPlan]):
+    """The operation that carries out a `RenewalPlan`. `steps` lists its steps, in the order of the diagram above."""
+
     KIND = "certificates"
     PLAN = RenewalPlan
     GOAL = CertificatesGoal
@@ -273,6 +275,8 @@ class Renewal(RollingOperation[RenewalPlan]):
         return Outcome(result=result, sentences=tuple(sentences))
 
     def _sign(self) -> RenewalPlan:
+        """Return the plan with `new` set in each replacement that has an issuer."""
+
         def signed(item: Replacement) -> Replacement:
             if item.issuer is None:
                 return item
@@ -288,6 +292,10 @@ class Renewal(RollingOperation[RenewalPlan]):
         return replace(self.plan, replacements=tuple(map(signed, self.plan.replacements)))
 
     def _replace(self, targets: Sequence[Target]) -> None:
+        """Write the new files of one host, and test connections. If those fail, all hosts get their old files back.
+
+        `retain` keeps whatever a file has besides certificates, such as its key, which never leaves the host.
+        """
         for target in targets:
             new, current = pem.encode(self.plan.content(target)), self._current(target)
             if current == new:
@@ -331,6 +339,7 @@ class Renewal(RollingOperation[RenewalPlan]):
             self.runtime.output.add_note("certs.undone")
 
     def _current(self, target: Target) -> str:
+        """Return the certificates that the file has now, as PEM; empty if it has no valid one."""
         try:
             return pem.encode(read_certificates(target.machine, target.path))
         except ValueError:
@@ -369,7 +378,10 @@ class Renewal(RollingOperation[RenewalPlan]):
             self.cluster.run(self.cluster.client.connect())
 
     def _is_locked_out(self) -> bool:
-        """Wait until the cluster responds to this machine, or is healthy and still does not. Raises Problem."""
+        """Whether the members are healthy on their own hosts, but do not respond to this machine. Raises Problem.
+
+        It waits until the cluster responds here, or has been healthy for a while and still does not.
+        """
         cluster, checks = self.cluster, self.plan.health_checks
         healthy_since: float | None = None
         unhealthy = checks[0].member
@@ -398,10 +410,12 @@ class Renewal(RollingOperation[RenewalPlan]):
             raise Problem("roll-timeout", member=unhealthy, seconds=int(self.plan.timeout_s)) from expired
 
     def _unverified(self, problem: Problem) -> Problem:
+        """End the operation with this problem, and say that the files are replaced but not verified."""
         self.runtime.output.add_note("certs.replaced-unverified", stamp=self.journal.stamp)
         return self.fail(problem)
 
     def _verify(self) -> RenewalPlan:
+        """The last step: wait for the members, and check every file and its handshakes."""
         is_reachable = self._await_members()
         for failure in on_all(self.plan.targets, self._check_target):
             if failure is not None:
@@ -411,6 +425,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         return replace(self.plan, is_verified_on_hosts=not is_reachable)
 
     def _check_target(self, target: Target) -> Problem | None:
+        """Return the first failure of a file's content or of its handshakes; None if all is as planned."""
         chain = self.plan.content(target)
         if self._current(target) != pem.encode(chain):
             return Problem("file-changed", host=target.machine.place, path=target.path)

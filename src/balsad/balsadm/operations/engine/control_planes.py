@@ -41,6 +41,7 @@ class ControlPlanes:
     """Whether the command checks this machine's API server afterwards, which also finds the cause of a failure."""
 
     def among(self, hosts: Sequence[MemberHost]) -> list[MemberHost]:
+        """Return those of these hosts that have a control plane."""
         names = {host.name for host in hosts}
         return [host for host in self.hosts if host.name in names]
 
@@ -118,6 +119,7 @@ def _restart(hosts: Sequence[MemberHost]) -> None:
 
 
 def _restart_in_turn(previous: MemberHost, hosts: Sequence[MemberHost]) -> None:
+    """Restart each host's control plane once the API server of the one before it is ready. Raises Problem."""
     for host in hosts:
         if (reason := _await_api_server(previous)) is not None:
             raise Problem("apiserver-not-back", member=previous.name, other=host.name, reason=reason)

@@ -10,6 +10,10 @@
 It runs inside the step, and so also after an interruption. The host checks once more, immediately before the move,
 that the files are still those that were read. Only the plan may rely on what a running member reports instead.
 All methods raise Problem.
+
+A *position* (`DataPosition`, also called `log` below) summarizes how far a member's files reach. One that
+`is_reported` comes from the running member instead of its files. `Kept` is the surviving data, with which positions are
+compared. A host is *placed* once this operation has given it its new data.
 """
 
 from __future__ import annotations
@@ -72,9 +76,11 @@ class Displacement:
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
+    """Whether the whole cluster is replaced, as in a rebuild, and not one member of a running cluster."""
     reason: Retirement = REMOVED
     """What the hosts that get no new data are told."""
     lost_v2: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Sequence[V2Loss]] = lambda *_: ()
+    """Receives the same arguments as `kept`, and returns the keys of the v2 API that would be lost."""
 
     @classmethod
     def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
@@ -88,6 +94,8 @@ class Displacement:
 
 @dataclass(frozen=True, slots=True)
 class _Assessment:
+    """What would be lost at one moment. `positions` are those of the members that still have their old data."""
+
     lost: LostWrites
     positions: Sequence[DataPosition]
     is_serving: bool
@@ -99,6 +107,12 @@ class _Assessment:
 
 
 class DataGate:
+    """The gate of one operation.
+
+    `announce` states the loss in the plan, and `require_unchanged` checks it again after the prompt. `set_aside`
+    checks it a last time, through `require_announced`, and moves the data.
+    """
+
     def __init__(self, cluster: ClusterClient, journal: Journal, output: Reporter) -> None:
         self._cluster = cluster
         self._journal = journal
@@ -169,7 +183,10 @@ class DataGate:
     def set_aside(
         self, displacement: Displacement, archives: Mapping[str, str], on_approval: Callable[[], None] = lambda: None
     ) -> None:
-        """Move the data of stopped members aside. Those with an archive, by name, get its data; the others, none."""
+        """Move the data of stopped members aside. Those with an archive, by name, get its data; the others, none.
+
+        `on_approval` is called after the last check and before the first move, and again if the attempt is repeated.
+        """
         works, stamp = [HostWork(host, self._journal.stamp) for host in displacement.hosts], self._journal.stamp
         retired = [host for host in displacement.hosts if host.name not in archives]
         placed = [host for host in displacement.hosts if host.name in archives]
@@ -203,6 +220,8 @@ class DataGate:
     def _set_aside_if(
         self, host: MemberHost, is_expendable: Callable[[DataPosition], bool], reason: Retirement
     ) -> None:
+        """Stop the member and move its data aside, if `is_expendable` holds both before and after the stop."""
+
         def read_own() -> DataPosition:
             (position,) = read_positions([host])
             if not is_expendable(position):
@@ -289,6 +308,8 @@ class DataGate:
         names = [host.name for host in hosts]
         earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
         unread = [position for position in positions if not kept.can_compare(position)]
+        # *Unexamined* members may have writes that no position shows, as when their host is absent or has no log.
+        # *Uncompared* ones have older writes that could not be compared with the surviving data.
         unexamined: Sequence[str] = ()
         if has_placed_any:
             unexamined = self._announced.unexamined

@@ -25,7 +25,7 @@ from balsad.balsadm.hosts.repair_lock import MISSING, LockStore
 from balsad.balsadm.hosts.transport.machine import on_all
 
 _NO_HOLDER: Final = "-"
-"""Passed instead of the text of a lock that may be replaced."""
+"""Passed to `LockStore.take` in place of an expired lock's text, so that no existing lock is replaced."""
 _UNRENEWED_TTL_S: Final = 60
 """For a lock whose mark has no `#`. Its holder never renews it."""
 
@@ -40,6 +40,7 @@ class Owner:
 
     @classmethod
     def of(cls, journal: Journal) -> Owner:
+        """Derive the owner from a journal's place on this machine. A nested operation shares that of the outer one."""
         journal = journal.outer or journal
         identity = os.fsencode(f"{socket.gethostname()} {os.path.realpath(journal.directory)}")
         return cls(journal.stamp, zlib.crc32(identity) or 1)
@@ -59,6 +60,7 @@ class Owner:
         return f"{self.origin} #{self.token:08x}"
 
     def has_written(self, text: str) -> bool:
+        """Whether a lock's text is this owner's, with its token or without one."""
         return text.endswith((self.mark, self.origin))
 
 
@@ -124,6 +126,7 @@ class HostLock:
         return self.owner.has_written(self._store.read().text)
 
     def has_history(self) -> bool:
+        """Whether any operation has ever stored a lock on this host."""
         return self._store.read().has_history
 
     def has_later_repair(self) -> bool:
@@ -136,6 +139,7 @@ class HostLock:
             raise self._refusal(holder)
 
     def expire(self) -> None:
+        """Mark the lock as expired but leave it in place, so that it still names its owner."""
         self._store.expire(self.owner.mark)
 
     def release(self) -> None:

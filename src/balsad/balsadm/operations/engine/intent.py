@@ -104,7 +104,7 @@ class Baseline:
 
 
 def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStatus | None) -> ProcessMark:
-    """Raises Problem."""
+    """Identify a member's present process, so that a restart can be verified later. Raises Problem."""
     pid = supervisor_of(host).pid()
     if member is None or not member.is_alive:
         return ProcessMark(pid=pid)
@@ -113,6 +113,7 @@ def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStat
 
 
 def take_baseline(cluster: ClusterClient, connection: Connection, output: Reporter, intent: Intent) -> Baseline:
+    """Record the cluster's members, versions, hosts and processes before an operation changes anything."""
     members = [] if intent.is_new_cluster else cluster.probe_if_up()
     installations = _inspect_others(connection, members, intent)
     inspected = [found.host for found in installations if found.host.data_dir and found.problem is None]
@@ -135,6 +136,7 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Report
 
 
 def _inspect_others(connection: Connection, members: Sequence[MemberStatus], intent: Intent) -> list[Installation]:
+    """Inspect the hosts of the members that the operation neither changes nor removes."""
     changed = {host.name for host in intent.hosts}
     others = [
         member
@@ -157,7 +159,10 @@ def check_other_members(cluster: ClusterClient, connection: Connection, output: 
 
 
 def report_forced_members(output: Reporter, members: Iterable[Installation]) -> None:
-    """For an operation that adds a member. A repair by hand with --force-new-cluster often leaves that setting."""
+    """Warn of each member whose next start would remove all others, including the one that is being added.
+
+    A repair by hand with --force-new-cluster often leaves that setting.
+    """
     for member in filter(forces_new_cluster, members):
         remedy = balsadm("restart", member.name, "--unset", "force-new-cluster")
         is_editable = member.next_start is not None and member.next_start.settings is not None

@@ -8,6 +8,9 @@ first of these counts, and is reported as what it is:
     1. a connection from another member's host
     2. a connection that the member's process has accepted on that port
     3. if that process is not visible, a connection from this machine
+
+A *link* is the path from some members, its *sources*, to one member's URL. A `Node` is a member with what its host
+has found out about those URLs.
 """
 
 from __future__ import annotations
@@ -161,7 +164,10 @@ def require_peer_ports(
 
 
 def _await_connections(texts: Texts, members: Sequence[Node], pairs: Sequence[tuple[str, str]]) -> dict[str, Node]:
-    """Read the hosts until none that can test a connection fails to. A host may remember a pod's old address."""
+    """Test the (source, target) pairs until none fails, and return the nodes by name.
+
+    A host may remember a pod's old address, so a failure is retried for a while before it raises Problem.
+    """
     deadline = None
     while True:
         nodes = {node.name: node for node in read_nodes(members, connect_s=PATIENT_CONNECT_S, connects_to_all=True)}
@@ -184,6 +190,7 @@ def _await_connections(texts: Texts, members: Sequence[Node], pairs: Sequence[tu
 
 
 def _reaches(source: Node, target: Node) -> bool:
+    """Whether the host of `source` has connected to a peer URL of `target`."""
     return any(source.view.connects.get(port_of(url)) for url in tcp_urls(target.peer_urls))
 
 

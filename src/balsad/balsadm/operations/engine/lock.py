@@ -40,7 +40,10 @@ class OvertakenError(LockedError):
 
 
 class TargetClaim(Protocol):
-    """All methods but `close` raise LockedError. An unreachable target is no error."""
+    """An operation's maintenance window in the backup target. `Window` in guard/maintenance.py implements it.
+
+    All methods but `close` raise LockedError. An unreachable target is no error.
+    """
 
     def open(self) -> None: ...
 
@@ -61,8 +64,10 @@ class ClusterLock:
         self._lease = LeaseLock(cluster, owner, predecessor)
         self._has_lease = False
         self._hosts: dict[tuple[str, str], HostLock] = {}
+        """The host locks that are held, by ssh destination and data directory."""
         self._claim: TargetClaim | None = None
         self._renewers: list[_Renewer] = []
+        """One for each lock that is renewed. `_host_renewers` maps those of the hosts to their locks."""
         self._host_renewers: dict[_Renewer, HostLock] = {}
 
     @property
@@ -70,15 +75,16 @@ class ClusterLock:
         return [lock.host for lock in self._hosts.values()]
 
     def await_free_lease(self) -> None:
-        """Changes nothing. Raises LockedError."""
+        """Wait until no other operation holds the lease, without taking it. Raises LockedError."""
         self._lease.await_free()
 
     def await_free_hosts(self, hosts: Sequence[MemberHost]) -> None:
-        """Changes nothing. Raises LockedError, Problem."""
+        """Wait for dead holders' locks on these hosts to expire, without taking any. Raises LockedError, Problem."""
         announce = cache(partial(self._cluster.announce_wait, "lock", TIMING.lock_ttl_s))
         on_all(hosts, lambda host: HostLock(host, self._owner, self._predecessor).await_free(announce))
 
     def take_lease(self) -> None:
+        """Take and keep renewing the lock in the cluster, if it is available. Raises LockedError."""
         self._has_lease = self._lease.take()
         if self._has_lease:
             self._renewers.append(_Renewer(self._lease.renew))
@@ -97,6 +103,7 @@ class ClusterLock:
                     raise
 
     def take_claim(self, claim: TargetClaim) -> None:
+        """Open the claim in the backup target. It is renewed only if it is the only lock."""
         claim.open()
         self._claim = claim
         if not self._has_lease and not self._hosts:  # each renewal is an entry in the guards' log
@@ -171,8 +178,10 @@ class _Renewer:
         self._renew = renew
         self._attempted_at = time.time()  # the monotonic clock stands still while a machine sleeps
         self._reached_at = self._attempted_at
+        """When a renewal last got a response. `_attempted_at` counts the failed attempts too."""
         self._has_lapsed = False
         self.loss: LockedError | None = None
+        """The error of a renewal that has found another owner."""
         self._mutex = threading.Lock()
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="lock", daemon=True)
@@ -180,10 +189,12 @@ class _Renewer:
 
     @property
     def is_overdue(self) -> bool:
+        """Whether no renewal has got a response for half of the lock's lifetime."""
         return time.time() - self._reached_at > TIMING.lock_ttl_s / 2
 
     def has_lapsed(self) -> bool:
         """Whether the lock may have expired between two renewals."""
+        # The thread has made no attempt for a long time, as after a suspension of this process, so make one now.
         if time.time() - self._attempted_at > TIMING.lock_ttl_s / 2:
             self._attempt()
         return self._has_lapsed

@@ -70,8 +70,11 @@ class ExitCheck:
 
 
 def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: int = 0) -> None:
-    """Wait until the member serves, has caught up, runs what was intended and has the leader's keys."""
-    committed = 0
+    """Wait until the member serves, has caught up, runs what was intended and has the leader's keys.
+
+    `old_revision` is the member's revision before the restart, which it must still have.
+    """
+    committed = 0  # the leader's index when the member was first seen healthy, which it must then apply
 
     def check(members: list[MemberStatus]) -> MemberStatus | None:
         nonlocal committed

@@ -79,6 +79,7 @@ def restarting_member(journal: Journal) -> str:
 
 
 def _survives_restart(members: Sequence[MemberStatus]) -> bool:
+    """Whether the other members keep a quorum while one restarts."""
     return len(members) > 2
 
 
@@ -90,6 +91,7 @@ def announce(output: Reporter, members: Sequence[MemberStatus], changes: Sequenc
 
 
 def report_diffs(output: Reporter, changes: Sequence[MemberChange]) -> None:
+    """Add the diff of each changed file to the plan and to the JSON result."""
     diffs = [
         {"member": change.host.name, "diff": file.reverse_diff if change.reverses else file.diff}
         for change in changes
@@ -126,11 +128,12 @@ class RollingOperation(Operation[P]):
     """An operation that restarts members. While it runs, guards neither act nor alert on the planned restarts."""
 
     CHANGES_PROGRAM: ClassVar[bool] = False
+    """Whether it installs another release, so that the program on a host need not match the running version."""
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
         self._rolled: dict[str, MemberChange] = {}
-        """By step ID."""
+        """The change of each step that `roll_steps` has built, by its ID, whether it has run or not."""
 
     @property
     def cures(self) -> str:
@@ -159,6 +162,7 @@ class RollingOperation(Operation[P]):
         return super().fail(problem)
 
     def backup_step(self) -> Step:
+        """The step that saves a snapshot in the journal's directory, and tests that it restores."""
         return Step("roll-backup", self._back_up, {"path": self.journal.path(BACKUP)}, saves=self.journal.path(BACKUP))
 
     def roll_steps(self, changes: Sequence[MemberChange], *, phase: str = "") -> list[Step]:
@@ -231,6 +235,7 @@ class RollingOperation(Operation[P]):
     def _roll(self, change: MemberChange, step_id: str, finished: Sequence[str], *, is_observed: bool) -> None:
         """Change, restart and check one member, and undo its change if it fails. `finished` are already restarted."""
         name, members, runtime = change.host.name, self.cluster.probe_if_up(), self.runtime
+        # A resumed step may already have stopped or changed the member, so it is not checked again.
         if self.journal.facts.get(_RESTARTING) != step_id:
             self._require_restartable(change, members)
         duration_s = 2 * change.timeout_s + _CLAIM_MARGIN_S
