@@ -166,6 +166,7 @@ def _gap(texts: Texts, gap: Gap, axis: TimeAxis) -> Markup:
 
 
 def _mark(axis: TimeAxis, start_s: float, end_s: float, title: str, kind: str) -> Markup:
+    """Draw one rectangle on a timeline's bar. `kind` is its CSS class: `range` or `gap`."""
     left, right = 100 * axis.position(start_s), 100 * axis.position(end_s)
     # A gap is wider than a single backup at its edge, which would otherwise hide it.
     width = max(MARK_PERCENT_MIN * (2 if kind == "gap" else 1), right - left)
@@ -187,6 +188,7 @@ def _row(texts: Texts, backup: Backup, now: datetime, *, is_expiring: bool) -> l
 
 
 def _calendar(texts: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
+    """Draw one row of squares for each of the last days, newest first, back to the day of the oldest backup."""
     days: defaultdict[date, list[Backup]] = defaultdict(list)
     for backup in backups:
         days[backup.manifest.taken.astimezone().date()].append(backup)

@@ -36,6 +36,9 @@ _COLUMNS: Final = ("time", "change", "key", "keys", "revision")
 
 
 async def page(visit: Visit) -> Page:
+    """Show the difference if the query has `from` or `to`, the deletions for `show=deletions`, and else the latest
+    requests.
+    """
     texts, prefix = visit.texts, visit.query.data("prefix")
     start, end = visit.query.text("from"), visit.query.text("to")
     shows_deletions = visit.query.text("show") == "deletions"
@@ -81,6 +84,7 @@ async def _latest(visit: Visit, prefix: bytes) -> Markup:
     state = await present(visit.client, prefix)
     feed = visit.visitor.feeds.get(prefix, state.revision)
     await feed.wait_for_history()
+    # `feed` has the requests that a watch has seen. `stored` has those of the backup, which replace them.
     stored: SearchResult[WriteRequest] = SearchResult(())
     failure = None
     try:
@@ -179,6 +183,7 @@ def _deletion_row(visit: Visit, prefix: bytes, deletion: Deletion) -> list[Child
 
 def _is_reversed(visit: Visit, start: OpenedState, end: OpenedState) -> bool:
     """Whether `start` is the later state. The revisions of a named backup or file may be those of another history."""
+    # An empty `when` is the present, which is later than any other state.
     if not start.when or not end.when:
         return bool(end.when)
     names_source = any(visit.query.text(name).startswith(("backup:", "file:")) for name in ("from", "to"))
@@ -186,6 +191,7 @@ def _is_reversed(visit: Visit, start: OpenedState, end: OpenedState) -> bool:
 
 
 async def _between(visit: Visit, prefix: bytes, old: OpenedState, new: OpenedState) -> Markup:
+    """List the keys that differ between two states. All are counted, but only those of this page get a row."""
     texts, pager = visit.texts, Pager.of(visit)
     is_reversed = _is_reversed(visit, old, new)
     if is_reversed:
