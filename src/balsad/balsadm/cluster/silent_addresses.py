@@ -12,7 +12,7 @@ Nothing is assumed from the past: an address is silent only while that question 
 begins to serve answers it, and one that is stopped or restarted resets it. A host that returns is noticed within
 `_ATTEMPT_S`.
 
-The limit is long enough for an election. It is `_WITHOUT_QUORUM_S` if the peer ports show that none can succeed.
+The limit is long enough for an election. It is only `_ATTEMPT_S` if the peer ports show that none can succeed.
 """
 
 from __future__ import annotations
@@ -33,8 +33,6 @@ from balsad.balsadm.cluster.peer_ports import VERSION_REQUEST, Address, is_quoru
 _SLOW_S: Final = 0.25
 """A server that responds within this time causes no further connection."""
 _ATTEMPT_S: Final = 1.0
-_WITHOUT_QUORUM_S: Final = 0.5
-"""The limit for a server whose peer port has answered a later request, so that the machine is not merely slow."""
 RESPONSE_S: Final = 3.0
 """How long a probe waits for a server."""
 
@@ -81,7 +79,7 @@ class SilentAddresses:
         if self.is_unreachable(host, port):
             raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
         watch = self._find(host, port)
-        if watch and time.monotonic() - watch.since > (_WITHOUT_QUORUM_S if watch.lacks_quorum else RESPONSE_S):
+        if watch and time.monotonic() - watch.since > (_ATTEMPT_S if watch.lacks_quorum else RESPONSE_S):
             raise NoResponseError
 
     def watch_if_slow(self, host: str, port: int, has_reacted: Callable[[], bool]) -> None:
