@@ -4,6 +4,13 @@ once.
 Request header blocks use only the static table, so the same call always has
 the same bytes and neither side keeps state for it.
 
+HPACK replaces common headers by indexes into two tables. The *static* one is fixed. The *dynamic* one is per
+connection, and blocks may add to it. The first bytes of a header say how it is encoded:
+
+    81 to fe       the whole header is at this index, less 0x80
+    01 to 0f ...   the name is at this index (from 0f on, 15 plus the next byte), and a literal value follows
+    00             a literal name and a literal value follow
+
 Source: RFC 7541 (HPACK).
 """
 
@@ -77,10 +84,10 @@ class RequestBlocks:
 
 
 class Headers:
-    """What a header block means for its call.
+    """What a header block means for its call. Both fields are a `Status`, and the frame's flags select one.
 
-    `at_end` is the status if the block ends the stream. `before_end` is the status if it does not: None for the
-    normal start of a response.
+    `at_end` is the call's final status if the block ends the stream. If it does not, `before_end` applies: it is None
+    for the normal start of a response, and otherwise the error with which the call fails.
     """
 
     __slots__ = ("at_end", "before_end")
@@ -118,7 +125,7 @@ class ResponseBlocks:
             reason = str(error).partition("<memory")[0].rstrip(": ")
             raise BlockError(f"a header block that cannot be decoded: {reason}") from error
         if min(block, default=0) > 0x80 and max(block) < 0xFF:
-            # The block has only one-byte indexes.
+            # The block has only one-byte indexes, so it has not changed the dynamic table, and can be cached.
             self.known[block] = headers
         else:
             # This block may have changed the dynamic table, and with it the meaning of cached blocks.

@@ -3,6 +3,9 @@
 It runs two more threads. One publishes this process's role in the target (`Presence`), and restarts a failing
 archiver whose files have changed. The other responds to an *installer*, such as `protect`, which waits to see that
 the service it has just started can take a backup (`Handshake`, installation.py).
+
+An *archiver* stores every change of the cluster. Of several for one target, one is *active* and the others are on
+standby. `context.separate()` returns a context with a session of its own, which its user must close.
 """
 
 from __future__ import annotations
@@ -81,7 +84,8 @@ class ContinuousBackup:
     def run(self, *, retries_all: bool = True) -> Archiver | None:
         """Archive until `stop`, however long the cluster or the target is unreachable. Returns the last archiver.
 
-        Raises Problem for invalid settings, unless it `retries_all`.
+        The guard `retries_all` failures. `backup follow` does not, and gets a Problem for invalid settings at its
+        start.
         """
         threading.Thread(target=self._serve_installers, name="handshake", daemon=True).start()
         has_ended = threading.Event()
@@ -98,17 +102,19 @@ class ContinuousBackup:
 
         Without `retries_all`, invalid settings at the first start are raised. Every other failure is retried.
         """
-        reported, archiver = "", None
+        reported, archiver = "", None  # `reported` is the ID of the last failure to start, which is not repeated
         while not self._stop.is_set():
             self._reconfigure.clear()
             context = self._context.separate()  # An archiver keeps the settings with which it was created.
+            # The guard watches the cluster file itself, but `backup follow` does not. So after its first attempt, drop
+            # the inherited connection settings, and read the file again: it may have been corrected.
             if (reported or archiver is not None) and not retries_all:
-                context.session.close()  # Only the guard watches the cluster file, which may have been corrected.
+                context.session.close()
             with closing(context.session):
                 try:
-                    if not retries_all:
+                    if not retries_all:  # the other threads must use those new settings too
                         self._context.session.connection = context.session.connection
-                    if not context.has_target:
+                    if not context.has_target:  # nothing is to be archived until the policy changes
                         self._failures = {}
                         self._reconfigure.wait(self._retry_s)
                         continue
@@ -116,6 +122,7 @@ class ContinuousBackup:
                     archiver = make_archiver(context, self._listen, self._take_backup)
                 except FAILURES as error:
                     problem = context.session.problem_of(error)
+                    # Any other code than FAILED means a wrong setting or a refusal, which waiting does not fix.
                     if problem.code != FAILED and not retries_all and archiver is None:
                         raise
                     if problem.id != reported:
@@ -124,6 +131,7 @@ class ContinuousBackup:
                     self._reconfigure.wait(self._retry_s)
                     continue
                 self.archiver, self._failures, reported = archiver, {}, ""
+                # A `restart` while the archiver was being built could not reach it.
                 if self._stop.is_set() or self._reconfigure.is_set():
                     archiver.request_stop()
                 export_metrics(context, archiver)
@@ -151,7 +159,7 @@ class ContinuousBackup:
         elif isinstance(event, events.Archiving | events.Standby):
             failures, self._is_archiving = {}, isinstance(event, events.Archiving)
         elif isinstance(event, events.Replaced):
-            self._displaced_s = [*self._displaced_s[-9:], time.monotonic()]
+            self._displaced_s = [*self._displaced_s[-9:], time.monotonic()]  # the last ten
         if failures != self._failures:
             self._failures = failures
         self._on_event(event)
@@ -192,6 +200,7 @@ class ContinuousBackup:
         presence.leave()
 
     def _role(self, error: Problem | None) -> Role:
+        """Return the role to publish in the target. `error` is the failure that is published with it, if any."""
         archiver = self.archiver
         if error is not None:
             return Role.FAILING
@@ -231,6 +240,7 @@ class ContinuousBackup:
                 return Response(request.nonce, name, is_standby=is_standby)
             except FAILURES as error:
                 problem = context.session.problem_of(error)
+                # A failed `backup run` has already worded its own message.
                 is_child = isinstance(problem, BackupRunFailed)
                 text = problem.facts["reason"] if is_child else context.text(f"problem.{problem.id}", **problem.facts)
                 return Response(request.nonce, error=str(text), error_id=problem.id)

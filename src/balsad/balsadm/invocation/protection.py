@@ -3,6 +3,9 @@
 A `Draft` is the backup policy that `protect` is about to save, with any new key and secret files. `draft.stored` has
 the present state of each target, in the order of `policies`. A `Publication` records the policy in a target for the
 other guards, and is withdrawn if the installation fails. A *partner* is a working guard on another host.
+
+A policy has one target, and optionally a second one under `copy`. A *generation* is a numbered version of the policy
+in a target. A guard is *lost* if it has stopped reporting, and *outdated* if it has settings that were replaced.
 """
 
 from __future__ import annotations
@@ -44,18 +47,26 @@ from balsad.balsadm.invocation.installation import Installation, Observed
 def finish_draft(
     context: Context, draft: Draft, identity: ClusterIdentity, directory: str, earlier: KnownCluster | None
 ) -> None:
-    """Complete the draft. If that fails while the second target has not been read, add a note that names it."""
-    has_guard = earlier is not None and any(own.job.kind is JobKind.GUARD for own in installed_jobs(earlier))
+    """Complete the draft. If that fails while the second target has not been read, add a note that names it.
+
+    `earlier` is the cluster's present entry in the cluster file, if it has one.
+    """
+    has_guard = earlier is not None and any(unit.job.kind is JobKind.GUARD for unit in installed_jobs(earlier))
     try:
         finish(draft, identity, directory, has_guard=has_guard)
     except Problem:
+        # Only the first target was read. The second comes from the saved policy, not from this command's flags, so the
+        # operator may not expect it to be involved.
         if len(draft.stored) == 1 and "copy" in draft.policy and not context.given("copy", "copy-option", "copy-keep"):
             context.output.note("protect.copy-unread", url=redact(draft.policy["copy"]["target"]))
         raise
 
 
 def require_own_history(context: Context, draft: Draft, identity: ClusterIdentity, members: Membership) -> None:
-    """Raises Problem while a guard archives another cluster under this name."""
+    """Raise Problem while a guard archives another cluster under this name.
+
+    If the name's backups are merely from a cluster on other hosts, report that as a risk.
+    """
     session, output = context.session, context.output
     urls = addresses_of(url for member in members.members for url in member.client_urls)
     cluster = replace(identity, addresses=(*identity.addresses, *urls))
@@ -67,6 +78,8 @@ def require_own_history(context: Context, draft: Draft, identity: ClusterIdentit
         target, current = state.archive.target, state.catalog.history_of(cluster).current
         if current is None:
             continue
+        # The anchor has digests of the last stored revisions. If this cluster does not continue them, wait for a sign
+        # of life from an archiver that still extends that timeline, and refuse if one comes.
         anchor = newest_anchor(open_for_writing(target, current), current)
         if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
             refuse_live_history(target, state.catalog, current, cluster, on_wait)
@@ -101,7 +114,9 @@ def install_guard(
     """Check the targets, write any new key, publish the policy, and install the guard. Returns what it has stored."""
     output, host = context.output, socket.gethostname()
     for policy, state in zip(policies, draft.stored, strict=True):
-        target = policy.with_mount_check(state.archive.target)  # The policy's secret files do not exist yet.
+        # Use the target that the draft has opened: the policy could not open it, because its secret files do not exist
+        # yet. The mount check refuses a directory that has lost the backups which this machine saw there.
+        target = policy.with_mount_check(state.archive.target)
         target.check(is_new=policy.spool(target.url).is_new)
         report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
     if draft.key is not None:
@@ -112,7 +127,7 @@ def install_guard(
         reason = context.text.reason(problem.id, problem.facts)
         output.note("protect.not-withdrawn", url=redact(publication.target.url), reason=reason)
 
-    # A guard that has been failing would report its last error, even if the cause has just been fixed.
+    # Restart this host's guard if it has been failing. It would report its last error, even if that was just fixed.
     is_failing = any(own.host == host and own.role == Role.FAILING for state in draft.stored for own in state.guards)
     with published(publications, context.session.connection.name, report):
         for policy, state in zip(policies, draft.stored, strict=True):
@@ -123,22 +138,28 @@ def install_guard(
 def review_guards(
     context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed]
 ) -> tuple[list[GuardRecord], list[Finding]]:
-    """Stop expecting the guards that are lost. Returns the partners that work, and findings about the others."""
+    """Remove the records of guards that are lost or were replaced. Returns the partners, and findings about others.
+
+    `observed` has, for each policy, what the new guard has stored in its target, and which host is active there.
+    """
     name, here = context.session.connection.name, socket.gethostname()
     partners, lost, outdated = [], set(), set()
     for policy, observation in zip(policies, observed, strict=True):
         target, now = policy.target(), time.time()
         generation, records = load_generation(target, name), load_guards(policy)
+        # `current` leaves out the guards in whose place a new one has appeared, as on a reinstalled host.
         current = without_succeeded(records, now)
         for record in records:
             if record.is_lost(now) or record not in current:
                 remove_guard(target, name, record, now)
                 live_hosts = {guard.host for guard in current if not guard.is_lost(now)}
+                # Report the host only if no other guard works there.
                 if record.host not in live_hosts:
                     lost.add(record.host)
             elif record.host != here and generation.updates_for(record.settings):
                 outdated.add(record.host)
             elif record.host != here and record.is_partner(now, observation.active_host) and not policy.is_copy:
+                # It has just reported the role that it should have. Only the first target counts, to list it once.
                 partners.append(record)
     findings = [Finding(id="protect-guard-forgotten", about=host, severity="info", remedy="") for host in sorted(lost)]
     findings += [Finding(id="protect-guard-outdated", about=host, remedy=PROTECT) for host in sorted(outdated)]

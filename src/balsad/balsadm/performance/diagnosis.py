@@ -5,7 +5,15 @@ compared with the others, medians are preferred to tails, and what another cause
 
 A `Load` counts the reads, writes and bytes of one prefix or client. A member that `has_counters` reports them itself;
 for others, they are estimated from metrics and from the slow-request log (`logged_...`). `read_s`, `status_s` and
-`quorum_waits` time the sampler's own requests. samples.py defines the fields of a sample.
+`quorum_waits` time the sampler's own requests. samples.py defines the fields of a sample. The main ones are:
+
+    sample.measured   the members that were measured over some time
+    pending           the lowest number of waiting proposals during the sample
+    stalled_s         for how long the member has been seen waiting for one sync
+    status_s          the usual duration of a status request, which needs no disk and so shows a shortage of CPU
+    quorum_s          how long the sampler's reads usually waited for other members; None if all failed
+
+*Bulk* is what calls transfer beyond an ordinary size. The fact `state` of a finding selects its wording.
 """
 
 from __future__ import annotations
@@ -131,6 +139,7 @@ def needs_sockets(sample: ClusterSample) -> bool:
 def awaits_sockets(sample: ClusterSample) -> bool:
     """Whether a host that can be read has yet to supply its member's clients, which takes two readings."""
     unread = {gap.about for gap in sample.gaps if gap.source == "sockets"}
+    # `usage` is set once the member's host has been read, and `addresses` once its clients are known.
     waiting = [member for member in sample.measured if member.usage and member.addresses is None]
     return any(member.name not in unread for member in waiting)
 
@@ -152,6 +161,7 @@ def needs_log(sample: ClusterSample, member: MemberSample) -> bool:
 
 def _stall_s(member: MemberSample) -> float:
     """The longest wait for one sync, finished or not; 0 if it was too short to be called a stall."""
+    # `quantile(1.0)` estimates the longest finished sync from a histogram. It cannot exceed the sum of all of them.
     finished_s = (member.sync.quantile(1.0) or 0.0) if member.sync.count_above(_STALL_S) else 0.0
     longest_s = max(member.stalled_s, min(finished_s, member.sync.total_s))
     return longest_s if longest_s >= _STALL_S else 0.0
@@ -183,6 +193,7 @@ def _slow_disk(member: MemberSample, others: list[MemberSample], *, is_loaded: b
         return Finding(id="disk-slow", about=member.name, severity=severity, remedy=_IOSTAT, facts=facts)
 
     sync_s = _typical_s(member.sync)
+    # Compare it with the fastest disk of the other members.
     best_s = min(filter(None, (_typical_s(other.sync) for other in others)), default=sync_s)
     if sync_s > max(_SYNC_S_OUTLIER, _OUTLIER_FACTOR * best_s):
         return finding("outlier", sync_s, others_ms=max(1, round(1000 * best_s)))
@@ -217,7 +228,8 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
     if not all(member.round_trips_s for member in members.values()):
         return  # with some links unknown, the wrong end could be blamed
     links = {name: _awaited_links(member, members, limit_s / 2) for name, member in members.items()}
-    # Hosts that are short of CPU delay all links alike, and erratically. A link must stand out, or exceed that noise.
+    # Hosts that are short of CPU delay all links alike, and erratically. So a link is slow only if it exceeds one of
+    # two limits: `above_noise_s`, well above the members' jitter, or `outlier_s`, well above the fastest link.
     best_s = min((seconds for member in members.values() for seconds in member.round_trips_s.values()), default=0)
     noise_s = _OUTLIER_FACTOR * median_low([member.jitter_s for member in members.values()] or [0.0])
     above_noise_s = max(limit_s, noise_s)
@@ -252,6 +264,7 @@ def _lossy_network(sample: ClusterSample) -> Iterator[Finding]:
         count = delayed[member.name]
         is_frequent = count >= max(_DELAYED_READS_MIN, _DELAYED_SHARE * member.quorum_waits.count)
         other_delays = sum(delayed.values()) - count + member.slow_statuses
+        # It has far more delayed reads than all other members' delayed reads and its own slow status requests together.
         is_alone = _OUTLIER_FACTOR * other_delays < count
         is_busy = any(latency.count_above(SLOW_PROBE_S) for latency in (member.sync, member.commit, member.apply))
         is_busy |= member.rate(member.cpu_s) > busy_cores
@@ -313,6 +326,7 @@ def _estimated_bulk_reads(sample: ClusterSample, member: MemberSample) -> float:
     if not member.reads or member.has_counters:
         return 0.0
     sizes = [load.write_bytes / load.writes for load in sample.prefixes.values() if load.writes]
+    # Assume the largest average value size that was seen, so that events are not mistaken for reads.
     value_bytes = max([member.put_bytes / member.puts if member.puts else _ORDINARY_BYTES, *sizes])
     other_bytes = 2 * value_bytes * member.events + member.put_bytes
     return _bulk_reads(Load(reads=member.reads, read_bytes=member.sent_bytes - other_bytes))
@@ -320,6 +334,7 @@ def _estimated_bulk_reads(sample: ClusterSample, member: MemberSample) -> float:
 
 def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
     """Report reads that transfer many bytes, or else reads that take long."""
+    # `counted` is the bulk at the members that have counters, and `estimated` that at the others.
     counted = sum(map(_bulk_reads, sample.prefixes.values()))
     estimated = sum(_estimated_bulk_reads(sample, member) for member in sample.measured)
     if counted + estimated <= _BULK_READ_BYTES_PER_S * sample.seconds:
@@ -327,11 +342,12 @@ def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
         return
     prefixes, clients = sample.prefixes, sample.clients
     if estimated > counted:
-        # The log also has the ordinary reads that the heavy ones delayed.
+        # Take the names from the slow-request log. It also has ordinary reads that were delayed, which are dropped.
         prefixes, clients = (
             {name: load for name, load in table.items() if _bulk_reads(load) > _BULK_READ_BYTES_PER_S}
             for table in (sample.logged_prefixes, sample.logged_clients)
         )
+    # The reported rate includes all bytes of the prefixes that have any bulk.
     amount = estimated + sum(load.read_bytes for load in sample.prefixes.values() if _bulk_reads(load))
     names = _names(prefixes, clients, _bulk_reads, _address(sample.members, lambda traffic: traffic.sent_per_s))
     if not names["prefix"]:
@@ -347,9 +363,11 @@ def _costly_readers(sample: ClusterSample) -> Iterator[Finding]:
     limit_s = max(_COSTLY_READ_S, _OUTLIER_FACTOR * max(waits_s))
 
     def costly_s(load: Load) -> float:
+        """Return the time of a load's reads if there are several, and their average exceeds the limit; else 0."""
         return load.read_s if load.reads > 2 and load.read_s > limit_s * load.reads else 0.0
 
-    # The members' own counters are tried first, and then the slow-request log.
+    # The members' own counters are tried first, and then the slow-request log. One prefix is reported if its costly
+    # reads together have taken longer than `total_s_max`.
     for prefixes, clients, total_s_max in (
         (sample.prefixes, sample.clients, sample.seconds / 2),
         (sample.logged_prefixes, {}, _LOGGED_READ_S_MAX),
@@ -366,6 +384,7 @@ def _heavy_writers(sample: ClusterSample) -> Iterator[Finding]:
     applied = Load(
         writes=sample.applied(lambda member: member.puts), write_bytes=sample.applied(lambda member: member.put_bytes)
     )
+    # Without a prefix that has bulk, judge the totals of the metrics, `applied`.
     bulky = [load for load in sample.prefixes.values() if _bulk_writes(load)] or [applied]
     if sum(map(_bulk_writes, bulky)) > _BULK_WRITE_BYTES_PER_S * sample.seconds:
         address = _address(sample.members, lambda traffic: traffic.received_per_s)
@@ -416,9 +435,8 @@ def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float], ad
 
 
 def _address(members: Iterable[MemberSample], measure: Callable[[Traffic], float]) -> str:
-    """Return the client address with most of a measure; empty if that is spread out, or if a member's clients are
-    unknown.
-    """
+    """Return the client address with most of a measure; empty if that is spread out, or some clients are unknown."""
+    # Each measured member has a table of its clients' traffic, or None if its sockets were not read.
     tables = [member.addresses for member in members if member.seconds]
     if None in tables:
         return ""

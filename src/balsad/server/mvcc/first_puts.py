@@ -1,9 +1,14 @@
 """First puts: rows of keys that were put only once are added to the index in bulk.
 
-    main | _ | sub          0a size key          10 V   18 V   20 01
-    the row's key           the key              create_revision and mod_revision are equal, the version is 1
+A row of the db is a revision, followed by a KeyValue in protobuf. That of a first put begins like this:
 
-They are parsed, compared and added by calls that loop in C. That shortens the largest part of a start with many keys.
+    main | _ | sub     0a SIZE KEY     10 REVISION        18 REVISION     20 01          ...
+    the revision       key             create_revision    mod_revision    version is 1   value, lease
+
+The hexadecimal bytes are protobuf's tags. Both REVISIONs are the same varint. Rows whose keys have the same size, and
+whose varints have the same size, therefore share one fixed layout, which a `Struct` reads.
+
+The rows are parsed, compared and added by calls that loop in C. That shortens most of a start with many keys.
 Other rows are left to `restore`.
 """
 
@@ -20,7 +25,9 @@ from balsad.server.mvcc.key_value import check_fields
 from balsad.server.mvcc.revision import ROW_KEY_SIZE, KeyMeta, unpack_revision
 
 _KEY_SIZE_AT: Final = ROW_KEY_SIZE + 1
+"""The offset of SIZE in a row."""
 _LONG_KEY: Final = 128
+"""From this size on, SIZE takes more than one byte, and the row is left to `restore`."""
 _heads: Final[dict[tuple[int, int], Struct]] = {}
 
 
@@ -38,22 +45,25 @@ class PutTwiceError(Exception):
 
 
 Parsed = tuple[Sequence[bytes], list[KeyMeta]]
+"""The keys of some rows, and for each its index entry: main, sub, create_revision and version."""
 
 
 def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], sizes: list[int]) -> int:
     """Add rows, which begin at `starts`, to the live keys; returns the main revision of the last.
 
-    `sizes` are those of their KeyValues. Unless all are intact first puts, it adds nothing and returns 0.
+    `starts` are offsets in `rows`, in the order of revisions, and `sizes` are the sizes of the rows' KeyValues.
+    Unless all are intact first puts, it adds nothing and returns 0.
     Raises: PutTwiceError.
     """
     if not starts:
         return 0
     oldest: int = unpack_revision(rows, starts[0])[0]
     newest: int = unpack_revision(rows, starts[-1])[0]
+    # If the first and the last revision need the same number of bytes, so do all between them.
     varint_size = len(uvarint(newest))
     if len(uvarint(oldest)) != varint_size:
         return 0
-    # Rows with keys of the same size are parsed together.
+    # Assume first that all keys have the size of the first one. If that fails, parse each size by itself.
     puts: list[Parsed] = []
     parsed = _parse(rows, starts, rows[starts[0] + _KEY_SIZE_AT], varint_size)
     if parsed is not None:
@@ -69,7 +79,7 @@ def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], size
     before = len(live)
     for keys, metas in puts:
         live.update(zip(keys, metas, strict=True))
-    if len(live) != before + len(starts):
+    if len(live) != before + len(starts):  # a key has replaced an entry instead of adding one
         raise PutTwiceError
     return newest
 
@@ -86,6 +96,7 @@ def _are_intact(rows: bytes, starts: list[int], sizes: list[int], varint_size: i
 
 
 def _by_key_size(rows: bytes, starts: list[int]) -> dict[int, list[int]]:
+    """Group the offsets of the rows by the size of their keys."""
     places: dict[int, list[int]] = {}
     for start in starts:
         places.setdefault(rows[start + _KEY_SIZE_AT], []).append(start)
@@ -97,10 +108,12 @@ def _parse(rows: bytes, starts: list[int], key_size: int, varint_size: int) -> P
     if key_size >= _LONG_KEY:
         return None
     try:
+        # Unpack each row, and transpose the result into one tuple for each field.
         heads = map(_head_struct(key_size, varint_size).unpack_from, repeat(rows), starts)
         mains, subs, tags, keys, create_tags, creates, mod_tags, mods, versions = zip(*heads, strict=True)
     except StructError:
         return None
+    # Every row must have the tags and the version of the layout at the top.
     count = len(starts)
     if (
         tags.count(bytes((0x0A, key_size))) != count
@@ -113,4 +126,4 @@ def _parse(rows: bytes, starts: list[int], key_size: int, varint_size: int) -> P
     # All rows of a transaction share one int object.
     known: dict[int, int] = {}
     shared = list(map(known.setdefault, mains, mains))
-    return keys, list(zip(shared, subs, shared, repeat(1)))
+    return keys, list(zip(shared, subs, shared, repeat(1)))  # created at its own revision, with version 1

@@ -8,6 +8,9 @@ for all other requests at once, but deletes nothing until these watchers have pa
 
 It waits only for a prompt reader, and not at all if the space is needed: near the quota, or after an operator has
 asked for it. Time is counted in ticks.
+
+A *prompt reader* is a client that keeps reading its events. `watcher.min_revision` is the next revision that a watcher
+needs. A *resuming* watcher is one that was created at a past revision.
 """
 
 from __future__ import annotations
@@ -34,12 +37,16 @@ class WatchRetention:
         # For each watcher, the ticks for which it has waited for its client since it fell behind.
         self.lagging: dict[Watcher, int] = {}
         self.oldest_revision = -1
+        """The oldest revision that is still stored in full: that of the last compaction that was allowed to delete."""
         self.ticks = 0
         self.is_space_short: Callable[[], bool] | None = None
+        """Returns whether the database is near its quota. None means that it never is."""
         self._urgent_revision = -1
+        """Compactions up to this revision do not wait."""
 
     def add_resuming(self, watcher: Watcher, compact_revision: int) -> None:
         """Let later compactions wait for a watcher that begins in the past. It never holds up an earlier one."""
+        # A watcher exactly at the compaction revision is added only if that compaction has stopped waiting.
         if watcher.min_revision > compact_revision or watcher.min_revision == compact_revision == self.oldest_revision:
             self.lagging[watcher] = 0
 
@@ -47,7 +54,8 @@ class WatchRetention:
         """Charge one tick to each watcher that waits for its client."""
         self.ticks += 1
         for watcher in self.lagging:
-            # Without unread bytes, it waits for the member or for the client budget instead.
+            # `unread` returns the bytes that the client has not read yet, and is None if the stream cannot tell.
+            # Without unread bytes, the delay is the member's or the client budget's, and is not charged.
             unread = watcher.stream.unread
             if unread is not None and unread() > 0:
                 self.lagging[watcher] += 1
@@ -77,7 +85,8 @@ class WatchRetention:
             return False
         if not watcher.wants_previous:
             return watcher.min_revision < revision
-        # Previous values are read, from the preceding revision, when a batch is sent.
+        # With prev_kv, sending an event reads the revision before it, hence `<=` below. If the stream holds an unsent
+        # batch of this watcher, the first event of that batch is the oldest one still to send.
         held = watcher.stream.held
         if held is not None:
             held_watcher, held_batch = held
@@ -86,12 +95,14 @@ class WatchRetention:
         return watcher.min_revision <= revision
 
     def _may_wait(self, revision: int, since_tick: int) -> bool:
+        """Whether the compaction to `revision`, begun at `since_tick`, may still wait for any watcher."""
         if self.is_space_short is not None and self.is_space_short():
             return False
         return revision > self._urgent_revision and self.ticks - since_tick < WAIT_TICKS_MAX
 
     def _is_prompt(self, watcher: Watcher) -> bool:
+        """Whether the watcher's client reads fast enough to be waited for."""
         stream = watcher.stream
-        if stream.unread is None:
+        if stream.unread is None:  # no ticks are charged to it, so only its present state counts
             return not stream.is_blocked
         return self.lagging[watcher] < CLIENT_TICKS_MAX

@@ -3,6 +3,20 @@
 open ──(client END_STREAM)──> recv_closed
   │
   └──(finished by the application)──> closed, still listed while data waits ──> gone
+
+Sending: `queue` adds bytes to `pending`, and `pump` moves them as DATA frames to `connection.out` while both send
+windows allow it. `connection.mark` has `out` written at the end of this event-loop iteration, and
+`connection.paused` means that the socket is full. A stream that cannot continue is listed in its connection:
+
+    waiting   it has queued data, and waits for the socket, the connection's window or its next quantum
+    blocked   it has queued data, and its own send window is used up
+    starved   it needs a larger receive window for the rest of a large message
+
+Receiving: the *intake* limits the memory for incomplete requests of all clients. While that is short, each stream has
+only `NARROW_WINDOW`, and a larger message has to wait for `grant_window`.
+
+Sent bytes are counted three times while they are queued: in the stream's `pending_bytes`, the connection's
+`queued_bytes` and the server's `held_bytes`. The server `is_crowded` while the last of these is above a limit.
 """
 
 from __future__ import annotations
@@ -51,7 +65,7 @@ class Stream:
     """Whether the stream has ended for sending, by the application or a cancel."""
     recv_closed: bool
     recv_used: int = 0
-    """Received bytes that were not returned to the client's window yet."""
+    """Received bytes that were not returned to the client's window yet. It is negative after a grant in advance."""
     send_used: int
     """Sent bytes minus those from WINDOW_UPDATEs; the window is the peer's initial window minus this."""
     pending: deque[bytes | memoryview] | None = None
@@ -101,6 +115,7 @@ class Stream:
         if self.recv_closed or self.closed or self.withholds_window():
             return
         missing = self.missing_bytes()
+        # The rest of the message does not fit into what is left of the window. The budget decides when to grant it.
         if missing and missing > NARROW_WINDOW - self.recv_used:
             self.connection.starved[self] = None
             self.connection.server.budget.wake()
@@ -115,7 +130,7 @@ class Stream:
         connection.last_read_at = connection.clock()
         if self.recv_used + missing > 0:
             connection.out.append(window_update(self.stream_id, self.recv_used + missing))
-            self.recv_used = -missing
+            self.recv_used = -missing  # it is back at 0 once the message is complete
             connection.mark()
         return missing
 
@@ -127,7 +142,11 @@ class Stream:
         connection.intake.end_reservation(self)
 
     def unsent_bytes(self, counted: set[int]) -> int:
-        """See `ChargedConnection.unsent_bytes`."""
+        """Return the memory that the queued data holds.
+
+        A memoryview keeps its whole buffer alive, which streams may share. `counted` has the IDs of the buffers that
+        are already counted, and those of this stream are added to it.
+        """
         total = 0
         for chunk in self.pending or ():
             if isinstance(chunk, bytes):
@@ -177,7 +196,7 @@ class Stream:
         if self.waits_for_budget():
             return 0
         free_bytes = server.limits.behind_bytes - server.held_bytes
-        return max(PIECE_MIN, free_bytes >> 8)
+        return max(PIECE_MIN, free_bytes >> 8)  # a 256th of what is left
 
     def waits_for_budget(self) -> bool:
         """Whether all clients together have too much unread data; if so, `on_writable` is called when that ends."""
@@ -228,6 +247,7 @@ class Stream:
             _move_into_frames(pending, moved, stream_id, connection.out)
             if moved >= PIECE_UNCOPIED_MIN:
                 connection.out_is_large = True
+        # List the stream by what it waits for next, as in the table at the top.
         if not self.pending_bytes:
             connection.waiting.pop(stream_id, None)
         elif connection.peer_initial_window > self.send_used:
@@ -237,7 +257,7 @@ class Stream:
             connection.blocked[stream_id] = self
         if moved <= 0:
             return
-        connection.reset_ping_strikes = True
+        connection.reset_ping_strikes = True  # sending data resets the count of the client's excess pings
         connection.mark()
         if not self.pending_bytes and self.end_frames is not None:
             self._write_end(self.end_frames)
@@ -269,6 +289,7 @@ class Stream:
         """Enlarge the send window. Raises Http2Error if it would overflow."""
         connection = self.connection
         self.send_used -= increment
+        # The connection records the most by which any stream's window has exceeded the initial one.
         if -self.send_used > connection.surplus_max:
             connection.surplus_max = -self.send_used
         window = connection.peer_initial_window - self.send_used
@@ -279,6 +300,7 @@ class Stream:
             connection.waiting[self.stream_id] = self
 
     def _write_end(self, frames: bytes) -> None:
+        """Write the stream's last frames, and remove it from the connection."""
         connection = self.connection
         connection.out.append(frames)
         connection.reset_ping_strikes = True
@@ -290,11 +312,11 @@ class Stream:
 
 def _move_into_frames(pending: deque[bytes | memoryview], left: int, stream_id: int, out: list[Any]) -> None:
     """Move the first `left` bytes of `pending` to `out`, as DATA frames."""
-    taken = 0  # of the first chunk
+    taken = 0  # the bytes of the first chunk that have been moved already
     while left:
         size = FRAME_SIZE_MAX if left > FRAME_SIZE_MAX else left
         left -= size
-        out.append(pack_frame_head(size << 8, 0, stream_id))
+        out.append(pack_frame_head(size << 8, 0, stream_id))  # 24 bits of length, the type 0 (DATA), no flags
         while size:
             chunk = pending[0]
             rest = len(chunk) - taken

@@ -12,6 +12,10 @@ request starts further on:
 A summary, `cache/segments/DIRECTORY/NEXT.json`, stands in for the segments that begin before the revision NEXT, which
 is written in descending order. It has one `[first, last, time_ms]` for each hour of consecutive segments. An archiver
 writes it only where it cannot merge them. It may be deleted at any time. All functions raise Problem.
+
+A *segment* is a file of stored changes, named by its first revision. Each timeline has its own DIRECTORY of them. A
+*mark* records the last stored revision, a `seen-` file an observation of the cluster, and a *pulse* an archiver's sign
+of life. The *reader* is the caller, whose `archive.scope` says how far back it needs to see.
 """
 
 from __future__ import annotations
@@ -51,7 +55,10 @@ _NEWEST_FIRST: Final = re.compile(r"(cache/segments/[^/]+/|changes/[^/]+/pulses/
 
 
 def list_needed(archive: Archive) -> list[Item]:
-    """The files that the archive's scope needs, and possibly more."""
+    """Return the files that the archive's scope needs, and possibly more.
+
+    It also stores them in the archive, and in `archive.skipped` the directories of which segments were left out.
+    """
     if archive.scope.is_exhaustive:
         return archive.list_all()
     listing = _Listing(archive)
@@ -72,7 +79,7 @@ class _Listing:
         self._items: list[Item] = []
         self._manifests: list[Manifest] | None = None
         self._floors: dict[str, int] = {}
-        """By directory: a revision whose segment is needed, but may begin before the start."""
+        """The floor of each directory with a jump. `_reach_back` checks that the jump has skipped no needed segment."""
         window_s = self._scope.window_s
         self._horizon_ms = 0 if window_s is None else int((time.time() - window_s) * 1000)
         """The earliest time that the reader needs; 0 if it needs every time."""
@@ -115,7 +122,11 @@ class _Listing:
         return ""
 
     def _skip_segments(self, directory: str) -> str:
-        """Like `_skip`, for a page that ends among segments. It also drops or summarizes those that were listed."""
+        """Return the name after which to resume, for a page that ends among segments; empty to skip nothing.
+
+        Each directory is skipped in at most one way: to the end of its summary, entirely, or to shortly before its
+        floor. The segments that were already listed are dropped or replaced to match.
+        """
         prefix, listed = f"{SEGMENTS_PREFIX}{directory}/", self._segments(directory)
         if directory in self.starts or not listed:
             return ""
@@ -123,6 +134,8 @@ class _Listing:
         floor = base.revision if base else 0
         last = listed[-1]
         summary, start = self._summary(directory) if self._scope.accepts_summary else ([], 0)
+        # `start` is the first revision after the summary. The summary helps only if that is beyond both this page and
+        # the floor. It must also begin early enough to continue one of the two.
         summary_ends_later = start > last.first and start > floor
         if summary_ends_later and summary[0].first <= max(floor + 1, last.first):
             # The summary leaves no gap, so it stands in for the segments up to `start`.
@@ -132,12 +145,12 @@ class _Listing:
             )
         elif base is None and last.time_ms < self._horizon_ms:
             self.starts[directory] = last.first
-            return prefix + _END  # Nothing can be restored from these.
+            return prefix + _END  # They are too old, and have no full backup from which a restore could start.
         else:
-            # Jump to shortly before the floor.
+            # Jump to shortly before the floor. The margin uses the average length of the segments listed so far.
             listed_revisions = last.last - listed[0].first + 1
             start = floor - _MARGIN_SEGMENTS * listed_revisions // len(listed)
-            if start <= max(segment.last for segment in listed):
+            if start <= max(segment.last for segment in listed):  # the listing is already there
                 return ""
             self._replace_segments(directory, [])
             self._floors[directory] = floor
@@ -151,6 +164,7 @@ class _Listing:
         """
         prefix, end = f"{SEGMENTS_PREFIX}{directory}/", self.starts[directory]
         while end > 0 and all(segment.first > floor + 1 for segment in self._segments(directory)):
+            # List the revisions from `start` up to `end`, going much further back from the floor each time.
             start = max(0, floor - _WIDENING * (floor - end + 1))
             for item in list_after(self._archive.target, prefix, f"{prefix}{start:019}"):
                 if item.name >= f"{prefix}{end:019}":
@@ -230,7 +244,7 @@ def save_summary(target: Target, directory: str, segments: Sequence[Segment]) ->
     rows: list[list[int]] = []  # each is [first, last, time_ms]
     for segment in takewhile(lambda segment: segment.first < start, segments):
         if rows and _continues_row(segment, rows[-1]):
-            rows[-1][1:] = max(rows[-1][1:], [segment.last, segment.time_ms])
+            rows[-1][1:] = max(rows[-1][1:], [segment.last, segment.time_ms])  # take the later end, with its time
         else:
             rows.append([segment.first, segment.last, segment.time_ms])
     target.put_new(f"{SUMMARIES}{directory}/{descending(start)}.json", encode_checksummed({"segments": rows}, _FORMAT))

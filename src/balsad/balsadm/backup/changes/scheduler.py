@@ -1,4 +1,12 @@
-"""Beside the active archiver: takes full backups when they are due, verifies chains, and removes expired segments."""
+"""Beside the active archiver: takes full backups when they are due, verifies chains, and removes expired segments.
+
+A *timeline* is one unbroken history of revisions in a target, and `stored` is what the target has of it. A *segment*
+is a file of changes. A *base* is a usable full backup, and a *chain* is a base with the segments that continue it;
+`reach` returns the chain that gets furthest. *Keys* and *recipients* both mean the public keys for encryption.
+
+The scheduler's thread repeats `_check`. If `backup_cause` finds a backup due, it takes one. Otherwise it verifies the
+newest chain, and applies the retention.
+"""
 
 from __future__ import annotations
 
@@ -61,6 +69,7 @@ def backup_cause(
     chain = reach(stored.bases, stored.usable_segments)
     if chain is None:
         return BackupCause.FIRST
+    # The timeline has had later revisions than can be restored, or files that could show them are missing.
     if chain.revision < stored.reached or stored.lacks_changes_after(chain.base) or stored.is_partial_copy:
         return BackupCause.GAP
     if _is_newest_backup_damaged(stored):
@@ -79,6 +88,7 @@ def backup_cause(
 
 
 def _is_newest_backup_damaged(stored: StoredTimeline) -> bool:
+    """Whether the last backup that was taken is damaged, incomplete, or missing from the target."""
     newest = max(stored.backups, key=lambda backup: backup.manifest.sequence)
     is_lost = any(entry.sequence > newest.manifest.sequence for entry in stored.lost_backups)
     return is_lost or bool(newest.damaged_files) or not newest.is_complete
@@ -109,7 +119,7 @@ class Scheduler:
         """While `needs_backup` is set, a full backup is due whatever the target shows."""
         self._needs_backup = needs_backup
         self._withdrawn_ms = 0
-        """The last `Generation.withdrawn_ms` that was acted on."""
+        """The time of the last reverted change of keys that this scheduler has acted on."""
         self._purge_s = 0.0
         """When all files of the target may be listed again, by the monotonic clock."""
         self._archive = archive
@@ -121,6 +131,7 @@ class Scheduler:
         self._emit = emit
         self._auth: AuthState | None = None
         self._keys: frozenset[str] | None = None
+        """The configured recipients; None until `set_keys` is called."""
         self._saved_keys: frozenset[str] | None = None
         """The recipients of this scheduler's last backup: another host with others must not cause endless backups."""
         self._is_stopped = False
@@ -128,7 +139,9 @@ class Scheduler:
         self._intact_backups: set[str] = set()
         """The backups from before the retention window that need not be read again before segments expire."""
         self._next_backup_s = 0.0
+        """The monotonic time before which no backup is taken, even if one is due."""
         self._retry_s = self._timings.backup_retry_s
+        """The pause after the next failure."""
         self._wake = threading.Event()
         self._thread = threading.Thread(target=self._run, name="backup-scheduler", daemon=True)
 
@@ -204,7 +217,8 @@ class Scheduler:
                     return history, stored
         if self._timeline.sequence in catalog.damaged_records:
             raise _TimelineLostError
-        # A lifecycle rule can remove the record and all backups, and leave the newer segments.
+        # A lifecycle rule can remove the record and all backups, and leave the newer segments. If the directory still
+        # shows that an archiver was elected (`turn().number` is not 0), write the record again.
         target, anchor = self._archive.target, make_anchor(self._timeline.start_revision, {})
         if ChangeStore(target, self._timeline.directory).turn().number and write_record(target, self._timeline, anchor):
             return self._load()
@@ -220,12 +234,15 @@ class Scheduler:
         history, stored = self._load()
         every_s, now_ms = self._options.every_s, self._now_ms()
         self._archive.metadata.save()
-        # Compare the keys, unless this scheduler has already taken a backup for them and they are still current.
+        # None turns off the comparison of keys. That is right if this scheduler has already taken a backup for the
+        # configured keys, unless the newest backup is for keys that the policy has replaced.
         is_replaced = any(generation.is_replaced_key(backup.manifest.recipients) for backup in stored.backups[:1])
         keys = None if self._keys == self._saved_keys and not is_replaced else self._keys
         offset_ms = self._interval_offset_ms(now_ms)
         cause = backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms)
-        if generation.withdrawn_ms != self._withdrawn_ms:  # a change of the key was reverted
+        # A change of the keys was reverted. Segments may have been stored for the withdrawn key, so a full backup
+        # from after that time is needed.
+        if generation.withdrawn_ms != self._withdrawn_ms:
             self._withdrawn_ms = generation.withdrawn_ms
             if all(base.time_ms < generation.withdrawn_ms for base in stored.bases):
                 self._needs_backup.set()
@@ -264,7 +281,8 @@ class Scheduler:
     def _remove_expired(self, history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> None:
         """Remove the segments that no time from `before_ms` on needs.
 
-        Raises Problem if the target refuses deletes. Its segments are summarized instead, as they pile up.
+        Raises Problem if the target refuses deletes. Segments then pile up, so this writes a *summary* that lets
+        listings skip them (catalog/listing.py). `archive.skipped` is not empty if the last listing has skipped any.
         """
         archive, directory = self._archive, stored.timeline.directory
         is_unsummarized = lacks_summary(archive, directory, stored.segments)
@@ -281,11 +299,12 @@ class Scheduler:
             self._purge_s, exhaustive = time.monotonic() + _PURGE_S, Archive(archive.target, EVERYTHING)
             history = self._load(exhaustive)[0]
             archive.target.delete([item.name for item in exhaustive.items if item.name.startswith(SUMMARIES)])
-        # The segments that lead to a backup within the window are kept, so that one need not be read.
+        # Before segments expire, the backups that replace them are read, to prove them intact. Those in `trusted` are
+        # not read. A backup within the window needs no proof, because the segments that lead to it are kept.
         recent = {base.name for timeline in history.timelines for base in timeline.bases if base.time_ms > before_ms}
         trusted = self._intact_backups | recent
         unreadable = check_before_segments_expire(archive, history, before_ms, trusted)
-        self._intact_backups = trusted - recent
+        self._intact_backups = trusted - recent  # the check has added the intact ones to `trusted`
         remove_expired_segments(archive.target, history, before_ms, unreadable)
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
@@ -303,6 +322,7 @@ class Scheduler:
         self._saved_keys = keys
         self._needs_backup.clear()
         self._retry_s = self._timings.backup_retry_s
+        # If the keys have changed during this backup, the next one is due without the usual pause.
         have_keys_changed = keys != self._keys
         self._next_backup_s = started_s + (0 if have_keys_changed else self._timings.backup_pause_s)
         return 0

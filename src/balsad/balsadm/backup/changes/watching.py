@@ -6,6 +6,12 @@
 
 The *anchor* has digests of the last stored revisions, which the cluster must deliver again to prove continuity.
 A failed comparison or a compaction ends the watch with a `Break`.
+
+    stream --events--> `SegmentBuilder` --cut--> a *segment*: one file of changes --> `Outbox`: a local queue
+
+The *overlap* is the start of a new stream, which repeats the anchor's revisions. An *observation* records the cluster's
+revision and users at one time. Segments also carry the TTLs of new leases (`LeaseLookup`) and lists of the live leases
+(`LeaseLister`), because events have neither.
 """
 
 from __future__ import annotations
@@ -51,12 +57,14 @@ _SEGMENT_BYTES_MAX: Final = 8 << 20
 _RECONNECT_S: Final = 0.2
 _POLL_S: Final = 0.005
 _ALL_REVISIONS: Final = 1 << 62
-"""As the end of a backlog: no revision of a snapshot has an exact time."""
+"""Tells the builder that all revisions were written before it saw them. A snapshot has no times of changes."""
 _TRANSIENT: Final = (Code.UNAVAILABLE, Code.INTERNAL, Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchHooks:
+    """The callbacks through which a `Watcher` reaches its archiver."""
+
     should_stop: Callable[[], bool]
     now_ms: Callable[[], int]
     emit: events.Listener
@@ -109,6 +117,7 @@ class Watcher:
         self._is_new = is_new
         self._term = anchor.term
         self._index = anchor.index
+        """`_term` and `_index` are the latest Raft position that was seen. Each new stream checks it."""
         self._builder = SegmentBuilder(anchor.revision + 1, complete_ms)
         self._leases = LeaseLookup(self._timings.request_s)
         self.lister = LeaseLister(hooks.now_ms, self._timings.request_s)
@@ -136,6 +145,7 @@ class Watcher:
                     raise self._failure from None
                 if not _is_transient(error):
                     raise
+                # Reconnecting has not helped for a while. With segments still queued, only report that and keep trying.
                 if self._loop.time() - self._progress_s > 2 * self._silence_s and not self._hooks.should_stop():
                     failure = Problem("watch-silent") if isinstance(error, StreamEndedError) else error
                     if not self._outbox.queued_bytes:
@@ -170,7 +180,7 @@ class Watcher:
                 return await self._watch(member, position.revision)
             except CompactedError:
                 return Break(Reason.COMPACTED)
-            except SkippedError:
+            except SkippedError:  # The server has omitted revisions.
                 return Break(Reason.UNVERIFIED)
             finally:
                 if self._failure is None:  # Otherwise a segment was lost, and the next one would follow a gap.
@@ -194,6 +204,8 @@ class Watcher:
                 return timeline_break
             self._is_new = False
             self._progress_s = self._loop.time()
+            # Seed the next anchor with the known digests. Revisions up to `cluster_revision` precede this stream, so
+            # their times are known only as a range.
             self._builder.restart(
                 cluster_revision, _after_compaction(overlap.digests, overlap.compacted) | anchor.by_revision
             )
@@ -309,7 +321,8 @@ class Watcher:
         if self._builder.size:
             previous = self.observer.last
             await self._observe(member)  # The target must show a change of users before the writes that follow it.
-            if self.observer.last is not previous:  # A member that hangs must not delay the segment a second time.
+            # Without a new observation, the member may hang. It must not delay the segment a second time.
+            if self.observer.last is not previous:
                 await self._list_leases(member)
                 await self._read_index(member)
         self._is_cutting = True
@@ -321,8 +334,10 @@ class Watcher:
 
     def _cut(self) -> None:
         """End the current segment, if it has any changes, and queue it in the outbox."""
+        # `delay` is the period in which the segment's changes have no exact times, because they were read late.
         if (delay := self._builder.delay) is not None and delay.since_ms < self._anchor_ms < delay.time_ms:
             delay = replace(delay, since_ms=self._anchor_ms)  # Earlier times are in the stored segments.
+        # Take the lists of live leases up to the segment's last revision.
         lists = self.lister.take(self._builder.next_revision - 1) if self._builder.size else []
         finished = self._builder.cut(self._leases.ttls, self._term, lists)
         if finished is None:
@@ -353,6 +368,7 @@ class Watcher:
             self._term = position.raft_term
             self.lag.observe(now_ms, position.revision)
             self._builder.lag.observe(now_ms, position.revision)
+            # Every revision has arrived, so the stream is idle and not stuck.
             if position.revision < self._builder.next_revision:
                 self._progress_s = self._loop.time()
         if self._loop.time() - self._progress_s > self._silence_s:
@@ -396,6 +412,7 @@ class Watcher:
 
 
 def _after_compaction(digests: dict[int, str], compacted: int) -> dict[int, str]:
+    """Return the digests of the revisions after `compacted`."""
     return {revision: digest for revision, digest in digests.items() if revision > compacted}
 
 

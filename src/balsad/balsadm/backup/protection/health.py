@@ -1,6 +1,10 @@
 """Backup health as plain values, for `status`, `doctor`, `backup list`, the guard and the web UI.
 
 `assess` judges a catalog without I/O. `backup_health` reads the target, calls it, and adds what needs further requests.
+
+A *timeline* is one unbroken history of revisions. It `is_emptied` if it began with a cluster that had started from
+nothing, and its `parent_revision` is where the timeline before it ended. `reached` is the highest revision that it is
+known to have had, and `furthest` returns the highest that can be restored. A backup is "proven" by a restore test.
 """
 
 from __future__ import annotations
@@ -230,7 +234,7 @@ def _overtaken_timeline(
         return None
     # The cluster has recently started from nothing, so it lacks whatever the previous timeline has stored.
     if current.timeline.is_emptied and time.time() - current.timeline.started_ms / 1000 < NEW_TIMELINE_S:
-        for previous in history.timelines[-2:-1]:
+        for previous in history.timelines[-2:-1]:  # the timeline before the current one, if there is any
             if previous.has_writes and furthest(previous) is not None:
                 return previous
     if lacks_v2_writes(session, current):
@@ -389,12 +393,14 @@ def assess(
     try:
         latest = resolve(history, Request())
         latest_revision, refusal = latest.revision, None
+        # `restore latest` needs one full backup for the keys, and possibly another for the users.
         other_key = min(unreadable & {latest.chain.base.name, latest.chain.users_base.name}, default="")
     except Refusal as error:
         latest_revision, refusal = 0, error
     summaries = tuple(summarize(readable, stored) for stored in readable.timelines)
     stored_revision, stored_ms = _stored_end(current)
     lag_revisions = max(0, revision - stored_revision)
+    # The cluster has started from nothing, and is still below the revision that it had before.
     is_reset = current.timeline.is_emptied and revision < current.timeline.parent_revision
     health = replace(
         health,
@@ -446,6 +452,7 @@ def _unexpected_timeline(
 
 def _is_lagging(current: StoredTimeline, health: BackupHealth, now: float, max_lag_s: float) -> bool:
     """Whether the target is further behind the cluster than `max-lag` explains."""
+    # With a short `max-lag`, `backup_health` reads a lagging target a second time, so a fixed limit is enough.
     if max_lag_s <= _RECHECK_S_MAX:
         return health.lag_s > LAG_WARNING_S
     # The changes may have begun just now, after an idle period that is recorded only with each heartbeat.
@@ -491,6 +498,7 @@ def _settled_revision(stored: StoredTimeline, now: float) -> int:
 def _failed_verifications(stored: StoredTimeline) -> Iterator[str]:
     """Yield the names of a timeline's backups that failed a check since the last one that passed, newest first."""
     for backup in stored.backups:
+        # A backup is distrusted if the segments before it did not reproduce it.
         if backup.state == "failed" or not backup.is_complete or backup.name in stored.distrusted:
             yield backup.name
         elif backup.state == "proven":
@@ -519,6 +527,7 @@ def _revision_before_loss(history: ClusterHistory, revision: int, now: float) ->
     emptied = takewhile(
         lambda timeline: timeline.is_emptied, (stored.timeline for stored in reversed(history.timelines))
     )
+    # If the cluster is also behind the current timeline, an emptying counts only if it was recent.
     has_lost_again = revision < _settled_revision(current, now)
     revisions = [current.reached]
     for timeline in emptied:

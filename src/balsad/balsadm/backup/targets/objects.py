@@ -52,7 +52,10 @@ def open_azure(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]
 def open_objects(
     scheme: str, place: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True
 ) -> Target:
-    """Open the bucket and prefix in `place`, without a request. Raises Problem without credentials or the package."""
+    """Open the bucket and prefix in `place`, without a request. Raises Problem without credentials or the package.
+
+    Without `patient`, requests have short timeouts and are hardly retried.
+    """
     url = f"{scheme}://{place}"
     bucket, _, prefix = place.partition("/")
     if not bucket:
@@ -87,6 +90,7 @@ def open_objects(
             source = _source(scheme, settings, environ)
             raise Problem("bad-credentials", code=USAGE, url=url, source=source, reason=_summary(error)) from error
 
+    # Only S3 with explicit keys has a provider. The direct listing needs those keys to sign its requests.
     list_directly = _s3_listing(options, bucket, prefix) if "credential_provider" in options else None
     return ObjectTarget(url, make, list_directly, patient=patient)
 
@@ -120,7 +124,7 @@ def _virtual_host(options: Mapping[str, Any], bucket: str) -> dict[str, Any]:
 
 
 def _source(scheme: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> str:
-    """The source of the credentials."""
+    """Return the name of the setting, profile, file or variable that has supplied the credentials, for an error."""
     if scheme == "s3":
         return str(settings.get("profile") or ("access-key-id" if "access-key-id" in settings else "AWS_ACCESS_KEY_ID"))
     if scheme == "gs":
@@ -247,10 +251,16 @@ class ObjectTarget:
         self._list_directly = list_directly
         self._retries = Retries(_is_network_fault, patient=patient)
         self.is_exclusive = True
+        """Whether the store supports conditional writes, which fail if the name exists. Assumed until it rejects one.
+        """
         self.is_versioned = False
+        """Whether the bucket keeps old versions of objects. It is known after the first write."""
 
     def _call(self, request: Callable[[Any, Any], T]) -> T:
-        """Call obstore. Raises Problem, and FileNotFoundError where there is no object."""
+        """Run `request` with the obstore module and the store, and retry it after network faults.
+
+        Raises Problem, and FileNotFoundError where there is no object.
+        """
 
         def attempt() -> T:
             try:
@@ -283,7 +293,7 @@ class ObjectTarget:
                     return False
                 time.sleep(_CONFLICT_S * attempt)
             except (self._errors.BaseError, FileNotFoundError) as error:
-                # Another thread may have found out meanwhile.
+                # If another thread has already adapted the options and replaced the store, just retry with the new one.
                 if store is self._write_store and not self._adapts(error):
                     raise self._problem(error) from error
         raise Problem("target", url=self.url, reason=f"409 Conflict: {name}")
@@ -297,7 +307,7 @@ class ObjectTarget:
             self.is_exclusive = False
         else:
             return False
-        self._write_store = None
+        self._write_store = None  # the next write creates it with the new options
         return True
 
     def _exists(self, name: str) -> bool:
@@ -327,7 +337,11 @@ class ObjectTarget:
         return sorted((item for page in self.pages(prefix, "") for item in page), key=lambda item: item.name)
 
     def pages(self, prefix: str, after: str) -> Iterator[Items]:
-        """See `list_pages`. obstore lists whole directories, so a part of one is found by its position."""
+        """Yield the files with this prefix whose names follow `after`, one page at a time.
+
+        obstore lists only whole directories, starting after an offset. So this lists the prefix's directory from just
+        before the prefix, drops the other names, and stops once it has passed the prefix.
+        """
         directory, _, rest = prefix.rpartition("/")
         just_before_prefix = prefix[:-1] if rest else ""
         offset = max(after, just_before_prefix).rstrip("/")
@@ -354,6 +368,7 @@ class ObjectTarget:
                 if after[: len(prefix)] > prefix:  # the listing has passed all names with the prefix
                     return
         except (Problem, self._errors.BaseError, FileNotFoundError) as error:
+            # `_call` has wrapped an error of the first page in a Problem. Later pages raise obstore's own.
             cause = error.__cause__ if isinstance(error, Problem) else error
             if isinstance(cause, self._errors.InvalidPathError):
                 yield [item for item in self._list_despite_odd_name(prefix, cause) if item.name > after]
@@ -377,6 +392,7 @@ class ObjectTarget:
             self._retries.call(partial(self._delete_batch, [*names[at : at + _DELETED_AT_ONCE]]))
 
     def _delete_batch(self, names: Sequence[str]) -> None:
+        """Delete these objects in one request, or one by one if the store requires that."""
         try:
             self._package.delete(self._store, names)
         except FileNotFoundError:
@@ -392,9 +408,11 @@ class ObjectTarget:
             self._delete_batch(names)
 
     def check(self, *, is_new: bool = False) -> None:
+        """Test access to the bucket by listing one page of a small directory. Raises Problem."""
         next(self.pages("claims/", ""), None)
 
     def _problem(self, error: Exception) -> Problem:
+        """Classify an error of obstore by its HTTP status and its text."""
         text = str(error)
         status = _STATUS.search(text)
         message = _summary(error)

@@ -1,4 +1,11 @@
-"""`balsadm doctor [CHECK...]`: present and impending problems of a cluster, each with its remedy."""
+"""`balsadm doctor [CHECK...]`: present and impending problems of a cluster, each with its remedy.
+
+`examine` reads the facts and runs the checks; this module prints its `Examination`. A *finding* is the result of one
+check. The *situation* is what `balsadm recover` would conclude from the same facts, and the *way out* is the command
+that repairs it. An `Unread` is a source of facts that could not be read.
+
+The usual message of some problems advises running `doctor`. Here, they use the text `survey.ID` instead.
+"""
 
 from __future__ import annotations
 
@@ -37,16 +44,17 @@ def run(context: Context) -> None:
         if check_id not in CHECKS:
             raise unknown("unknown-check", check_id, CHECKS)
     context.announce_cluster()
+    # The operator has selected no cluster, and none was detected: say which one is used by default.
     if not connection.is_named and connection.detected is None:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
     inspects_hosts = bool(ids) or not context.flags.on("skip-hosts")
     try:
         report = _examine_twice(context, inspects_hosts=inspects_hosts)
     except Problem as problem:
-        # The usual message of some problems advises `doctor`. Those have a text `survey.ID` for use here.
+        # A usage error, or a problem without a text `survey.ID`, is printed as by any other command.
         if f"survey.{problem.id}" not in context.text or problem.code == USAGE:
             raise
-        output.record_failure(problem)  # its own message advises this command
+        output.record_failure(problem)  # sets the exit code and the JSON result, and prints nothing
         output.note(f"survey.{problem.id}", **problem.facts)
         output.suggest([RECOVER.with_arguments("--dry-run")])
         return
@@ -80,6 +88,7 @@ def _show_examination(context: Context, report: Examination, situation: Situatio
     output.record(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
     state = state_headline(connection.label, report.facts, report.members)
+    # A brief run of all checks that finds an error with a repair leaves out other advice, to end with that repair.
     only_repair = not (ids or output.shows_details) and needs_repair(report.findings)
     output.show(doctor_report(context.text, state, report.facts, report.findings, situation, only_repair=only_repair))
     say_unread(output, report.facts, report.facts.unread, only_repair=only_repair)
@@ -116,6 +125,7 @@ def _examine_twice(context: Context, *, inspects_hosts: bool) -> Examination:
 
 
 def needs_repair(findings: Sequence[Finding]) -> bool:
+    """Whether one of the findings is an error for which the survey has a repair command."""
     return any(finding.severity == "error" and _names_repair(finding) for finding in findings)
 
 
@@ -135,7 +145,8 @@ def doctor_report(
 ) -> Report:
     """The findings, below the verdict if one of them is an error.
 
-    `only_repair` leaves out the remedies of the warnings, so that the output ends with the repair.
+    `state` is the cluster's state in one line. `only_repair` leaves out the remedies of the warnings, so that the
+    output ends with the repair.
     """
     from balsad.balsadm.survey.logs.member_log import describe_diagnoses  # late: `status` imports this module
 
@@ -145,11 +156,13 @@ def doctor_report(
         from balsad.balsadm.cli.diagnosis.copy_report import describe_copies  # late: `status` imports this module
 
         lines += describe_copies(facts.copies, situation.copies)
+    # These steps bring back single Kubernetes objects from the first competing copy.
     objects = situation.objects.next_steps(situation.members[0]) if situation.objects else ()
     has_way_out = any(map(_names_repair, findings))
     if facts.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
         lines.insert(0, fault_headline(texts, state, situation.id))
-    diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
+    # Add what the members' hosts show, if that is a log line, an error or a stopped process.
+    diagnoses = [member for member in facts.diagnoses if member.log_line or member.error or not member.running]
     steps = [*objects, *found.next_steps]
     for item in describe_diagnoses(diagnoses, has_way_out=has_way_out, known=quoted_lines(findings)):
         if isinstance(item, Indented) and isinstance(item.item, NextStep):  # the way out comes before a log's advice
@@ -167,21 +180,27 @@ def doctor_report(
 
 
 def say_unread(output: Output, facts: Facts, unread: Sequence[Unread], *, only_repair: bool = False) -> None:
-    """Say what was not checked, in one line for each source and reason."""
+    """Say what was not checked, in one line for each source and reason.
+
+    The line about an optional check comes among the later steps. With `only_repair`, it is a brief note instead.
+    """
+    # By source and reason: the members, paths or URLs that were not read.
     subjects: dict[tuple[str, str], list[str]] = {}
     unread_hosts = {item.about for item in unread if item.source == HOSTS}
     for item in dict.fromkeys(unread):
         if item.is_replaced_data:
-            continue  # `note_replaced_data` says it
+            continue  # the data from before a restore by hand was not found, which `note_replaced_data` reports
         if item.source == RESOURCES and item.about in unread_hosts:
             continue  # the line about its host says why
         subjects.setdefault((item.source, item.reason), []).append(item.about)
-    # The reason of such a check ends with the command that enables it.
+    # A source is optional if it has not failed, but was skipped or is not configured. Its reason then ends with the
+    # command that enables it.
     optional = {
         (item.source, item.reason) for item in unread if item.source in ("backups", "hashes") and not item.is_fault
     }
     for (source, reason), names in subjects.items():
-        about = names[0] if len(names) == 1 else ", ".join(names)  # keeps an `UnnamedCluster`
+        # `join` would turn an `UnnamedCluster`, which messages show as "the cluster", into a plain string.
+        about = names[0] if len(names) == 1 else ", ".join(names)
         fields = {"source": output.text(f"source.{source}"), "about": about, "reason": reason}
         if source == "copies":
             output.note("copy.skipped", name=about, reason=reason)
@@ -204,14 +223,15 @@ def report_failure(output: Output, report: Examination, findings: Sequence[Findi
     )
     if text_id not in output.text:
         output.fail(failure)
-    else:  # the problem's own message sends other commands here
+    else:  # the problem's usual message would advise `doctor`
         output.record_failure(failure)
         output.note(text_id, **failure.facts)
         if report.facts.refused_access is not None:
-            ATTENDANCE.note_refusals()
+            ATTENDANCE.note_refusals()  # prints the hosts that have refused ssh or sudo
         elif not report.members and failure.code != USAGE:
-            reason = report.facts.local_obstacle
+            reason = report.facts.local_obstacle  # why the member on this machine cannot start, if that is known
             output.note("situation.not-startable" if reason else "situation.not-found", reason=reason)
     for finding in findings:
         if any(part.id == "no-leader" for part in (finding, *finding.symptoms)):
+            # The last finding of the JSON output is the failure that was recorded above.
             output.findings[-1]["cause"] = {"id": finding.id, "about": finding.about}

@@ -27,6 +27,11 @@ _DEFRAGMENT_BYTES_MIN: Final = 1 << 20
 
 
 def run(context: Context) -> None:
+    """Print the largest prefixes, then the parts of the db file, the members' sizes, and what uses the space.
+
+    `usage.root` is the PREFIX argument, and is empty for all keys. `usage.is_complete` is False if some of the keys
+    were not measured.
+    """
     output, texts = context.output, context.text
     depth, limit = context.flags.number("depth"), context.flags.number("limit")
     for flag, value in (("depth", depth), ("limit", limit)):
@@ -34,7 +39,7 @@ def run(context: Context) -> None:
             raise Problem("du-negative", code=USAGE, flag=flag, value=value)
     usage = _measure(context, bytes_of(context.args[0] if context.args else ""), depth)
     members = [] if context.flags.text("at") else _add_largest_file(context, usage)
-    everything = usage.largest()
+    everything = usage.largest()  # all prefixes, the largest first
     shown = everything[: limit or None]
     keys, size = sum(part.keys for part in everything), sum(part.size for part in everything)
     output.result.update(revision=usage.revision, recent_revisions=usage.recent_revisions, keys=keys, size=size)
@@ -54,6 +59,7 @@ def run(context: Context) -> None:
         _report_file(context, usage.file, size if usage.is_complete and not usage.root else None)
     if members:
         report_sizes(context, members)
+    # Name the cause of the size: old revisions, or else the prefix or kind that has most of the current bytes.
     if usage.is_mostly_history():
         _report_history(context, usage)
     else:
@@ -67,7 +73,10 @@ def run(context: Context) -> None:
 
 
 def _add_largest_file(context: Context, usage: Usage) -> list[MemberStatus]:
-    """Returns the members that report their size. Newer releases report it only to an administrator."""
+    """Set `usage.file` from the member with the largest db file, and return the members that respond.
+
+    Each other member gets a note. Newer releases report their size only to an administrator.
+    """
     session = context.session
     try:
         members = session.loop.run(probe_cluster(session.client, session.timeout_s))
@@ -85,26 +94,33 @@ def _add_largest_file(context: Context, usage: Usage) -> list[MemberStatus]:
 
 
 def _report_file(context: Context, file: FileUsage, current: int | None) -> None:
-    """Account for the whole file. `current` is the size of all current keys, if all were measured."""
+    """Print the parts of the db file: current keys, history, free pages, and the rest.
+
+    `current` is the size of all current keys; None unless all were measured. A running member reports only its free
+    pages, and a file only its history. An unknown part is included in the rest.
+    """
     parts = {"current": current, "history": file.history, "free": file.free}
     known = {name: size for name, size in parts.items() if size is not None}
     known["other"] = max(0, file.size - sum(known.values()))
     context.output.result["file"] = {"size": file.size, **known}
+    # The label of the rest depends on which unknown parts it includes.
     if current is None or (file.history is None and file.free is None):
-        other = "du.part.other-keys"
+        other_text_id = "du.part.other-keys"
     else:
-        other = "du.part.other-live" if file.history is None else "du.part.other"
+        other_text_id = "du.part.other-live" if file.history is None else "du.part.other"
     rows = [
-        (context.text(other if name == "other" else f"du.part.{name}"), humanize_bytes(size))
+        (context.text(other_text_id if name == "other" else f"du.part.{name}"), humanize_bytes(size))
         for name, size in known.items()
     ]
     context.output.say("du.file", size=humanize_bytes(file.size))
     context.output.table(("part", "size"), rows)
+    # Advise a defragmentation if more than half of the file is free, unless the file is tiny.
     if file.free is not None and 2 * file.free > file.size > _DEFRAGMENT_BYTES_MIN:
         context.output.say("du.mostly-free", command=context.output.advice(balsadm("recover space", "--dry-run")))
 
 
 def _report_history(context: Context, usage: Usage) -> None:
+    """Say that old revisions use most of the space: under which prefix if that is known, or else how to free it."""
     tree = usage.file.history_prefix if usage.file else None
     if tree is None:
         context.output.say("du.mostly-history", command=context.output.advice(balsadm("recover space", "--dry-run")))
@@ -113,6 +129,7 @@ def _report_history(context: Context, usage: Usage) -> None:
 
 
 def _measure(context: Context, root: bytes, depth: int) -> Usage:
+    """Measure the keys below `root`: in the running cluster or, with --at, in a backup or a file."""
     point = context.flags.text("at")
     if not point:
         with advising_if_stopped(context.session, context.output):
@@ -121,6 +138,7 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.opening.sources import names_source, snapshot_file
 
+    # --at names either a backup or a file, or else a time or a revision to look up in the backups.
     backup, when = (point, "") if names_source(context.sources, point) else ("backup:latest", point)
     with snapshot_file(context.sources, backup, when, needs_users=False) as path, reading(backup):
         return measure_file(path, root, depth)

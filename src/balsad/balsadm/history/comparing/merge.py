@@ -9,6 +9,9 @@ A merge writes the copy's own keys (comparison.py), except:
 
 It replaces a value only if the copy once had the cluster's version. If the copy has compacted that revision, the
 estimate of the shared history decides. A version that is neither seen to be shared nor to be new is *undecided*.
+
+`comparison.theirs` is the copy's side. Its *own* keys are those that only the copy has created or changed since the
+histories parted. `copy.past` has the earlier writes that the copy's file has not compacted, and is None if unknown.
 """
 
 from __future__ import annotations
@@ -27,20 +30,26 @@ class MergePlan:
     guards: dict[bytes, int]
     """The keys to write, each with the `mod_revision` that it must still have; 0 if it must be absent."""
     estimated: Sequence[bytes]
-    """Those of them whose value is replaced by the estimate."""
+    """Those of them that overwrite a value which the copy is only estimated, and not proven, to have had."""
     conflicts: Sequence[bytes]
+    """The keys that are left out because both sides have changed them, or because their parent object stays out."""
     undecided: Sequence[bytes]
+    """The keys that are left out because it is unknown whether the copy ever had the cluster's version."""
     absent: Sequence[bytes]
     """The keys without a lease that only the copy has, and that stay out. Some are conflicts too."""
     deletions: Sequence[bytes]
+    """The keys that the copy has deleted or was deleting. The cluster keeps them."""
     leased: Sequence[bytes]
+    """The copy's keys that are left out because they have a lease."""
 
     @property
     def missing(self) -> list[bytes]:
+        """The keys that the merge creates."""
         return [key for key, guard in self.guards.items() if not guard]
 
     @property
     def changed(self) -> list[bytes]:
+        """The keys that the merge overwrites."""
         return [key for key, guard in self.guards.items() if guard]
 
     def without(self, keys: Container[bytes]) -> MergePlan:
@@ -66,7 +75,8 @@ def plan_merge(
     def selected(keys: Iterable[bytes]) -> list[bytes]:
         return [key for key in keys if key.startswith(prefix)]
 
-    # The comparison's conflicts are never written. One is certain only if the cluster's version cannot be shared.
+    # The comparison's conflicts are never written, and are only sorted here. One is certain if the cluster lacks the
+    # key, or has written it after the last revision that the two can have shared.
     conflicts, undecided, deletions = [], [], selected(comparison.theirs.deleted)
     for key in selected(comparison.conflicts):
         current = cluster.entry(key)
@@ -81,6 +91,7 @@ def plan_merge(
     leased = set(selected(comparison.theirs.leased))
     own = [key for key in selected(comparison.theirs.own) if key not in leased]
     existing = {key: cluster.entries[key] for key in own if key in cluster.entries}
+    # `proven` are the keys whose present version in the cluster is found in the copy's past.
     proven = copy.past.find(existing) if copy.past else set()
     guards = {}
     for key in own:
@@ -92,6 +103,7 @@ def plan_merge(
         elif key in terminating:
             deletions.append(key)
         elif key in proven or copy.past is None or current.mod_revision < copy.past.compacted:
+            # The copy once had the cluster's version, or its past cannot show that, and the estimate decides.
             guards[key] = current.mod_revision
         else:
             undecided.append(key)

@@ -1,4 +1,9 @@
-"""`member remove` for a server that a rebuild has stopped, and that the cluster does not list. Only records change."""
+"""`member remove` for a server that a rebuild has stopped, and that the cluster does not list. Only records change.
+
+A rebuild *retires* the other servers: it moves their data aside, and leaves a record that keeps them from starting.
+The hosts of the new cluster record which of them the rebuild still *waits* for, so that `recover` adds them later.
+To remove such a server is to take it off those lists, and to note on its own host that it is not to join.
+"""
 
 from __future__ import annotations
 
@@ -23,18 +28,28 @@ from balsad.balsadm.survey.member_search.waiting_members import read_server
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoppedServer:
+    """A server to remove, with the hosts whose records must change."""
+
     member: KnownMember
     learner_id: str
-    """Empty unless it was added, and has not published its name. It is then removed like any other member."""
+    """Its member ID if it was already added as a learner that has not published its name; otherwise empty.
+
+    With an ID, the caller removes it like any other member.
+    """
     host: MemberHost | None
-    """None unless its host was reached, and has no data."""
+    """Its own host, if that was reached and has the record of a retired server; otherwise None."""
     voters: Sequence[KnownMember]
+    """The voters of the cluster. The rebuild does not wait for them either."""
     recording_hosts: Sequence[MemberHost]
-    """The hosts of the members, as far as they were reached."""
+    """The reachable hosts of the members, which keep the list of waiting servers."""
 
 
 def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *, is_gone: bool) -> StoppedServer | None:
-    """None unless a rebuild waits for this name, or its server is retired and not yet removed. Raises Problem."""
+    """Find the server with this name, if a rebuild waits for it, or it is retired and not yet marked as removed.
+
+    Returns None for any other name, including a listed member's, and in a StatefulSet. With `is_gone`, the server's own
+    records are not read. Raises Problem.
+    """
     if session.connection.statefulset is not None:
         return None
     if any(name in (status.member.name, f"{status.member.ID:x}") for status in session.probe()):
@@ -43,8 +58,10 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
         survey = survey_members(PlainInputs(session, output), Depth.ALL_HOSTS)
     facts, installations = survey.facts, [visit.installation for visit in survey.visits.values()]
     waiting = {member.name: member for member in facts.unfinished_rebuild.waiting} if facts.unfinished_rebuild else {}
+    # The member list lacks the server, so look for its peer URL among the waiting servers, this machine's retired
+    # server (None if there is none), and the `initial-cluster` settings of the visited hosts.
     stopped = (*waiting.values(), facts.retired_here)
-    known = [KnownMember(name=own.name, peer_urls=(own.peer_url,)) for own in stopped if own is not None]
+    known = [KnownMember(name=entry.name, peer_urls=(entry.peer_url,)) for entry in stopped if entry is not None]
     known += [member for installation in installations for member in initial_members(installation)]
     member = next((member for member in known if member.name == name), None)
     if member is None:
@@ -63,7 +80,7 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
 
 
 def record_removal(session: ClusterSession, server: StoppedServer) -> None:
-    """Raises Problem."""
+    """Take the server off the members' waiting lists, and mark it as removed on its own host. Raises Problem."""
 
     def record(_cluster: ClusterClient) -> None:
         on_all(server.recording_hosts, lambda host: stop_waiting(host, server.voters, [server.member]))

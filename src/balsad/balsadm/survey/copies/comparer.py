@@ -7,6 +7,10 @@ comparison.py calls it once the search has found all copies. Each is returned wi
 2. shortcuts  A suspect is not read further if it is *settled*: declined by the operator, or too old to matter.
               Nor is it if a later state of it has been compared.
 3. compare    All keys of both sides are read, and relations.py decides what the differences mean.
+
+A `DataCopy` is the result that is reported. A `ReadCopy` pairs it with what was read of the copy's files, and a
+`Screening` holds the evidence of stage 1. A *sign of a break* is any evidence that the current data is not a later
+state of the copy. `search.or_unknown` returns an `Unknown`, with the reason, if a reading fails.
 """
 
 from __future__ import annotations
@@ -50,12 +54,13 @@ class Comparer:
 
     @remembering_keys()
     def relate_files(self, found: Sequence[ReadCopy]) -> list[DataCopy]:
-        """Relate the stopped servers, old directories and snapshots."""
+        """Return the stopped servers, old directories and snapshots, each with its relation to the current data."""
         copies = []
         suspects: dict[str, tuple[ReadCopy, Screening]] = {}
         for read in sorted(found, key=lambda read: read.copy.name):
             read, screening = self._screen_with_log(read)
             copy, salvaged_keys = salvage_if_it_could_win(self.search, read, self.current.data.position)
+            # The keys of a salvaged member are already read, so they are compared whatever the screen says.
             if salvaged_keys is not None:
                 copies.append(self._relate_by_keys(copy, salvaged_keys, screening))
             elif read.has_writes and not copy.is_unusable and self._screener.is_suspect(read, screening):
@@ -80,7 +85,11 @@ class Comparer:
         return read, screening
 
     def _relate_suspect(self, read: ReadCopy, screening: Screening, related: Sequence[ReadCopy]) -> DataCopy:
-        """Compare a suspect, unless it is settled, or an earlier state of a copy that is already `related`."""
+        """Compare a suspect, unless it is settled, or an earlier state of a copy that is already `related`.
+
+        It also counts as settled if it is an earlier state of a rebuild's source, or of data that a plan has moved
+        aside.
+        """
         search, data = self.search, self.current.data
         if is_settled(read.copy, data) or was_stated_by_rebuild(search, read, screening, data.choices):
             return replace(read.copy, relation=Relation.UNKNOWN, is_settled=True)
@@ -97,6 +106,7 @@ class Comparer:
         kind = CopyKind.MEMBER if second_cluster.name in names_of(search.facts.members) else CopyKind.UNLISTED
         copy, position = DataCopy(kind=kind, name=second_cluster.name), DataPosition(name=second_cluster.name)
         host = search.hosts.get(second_cluster.name)
+        # Prefer the description from its files, if the search has read them.
         if (read := self._files_of(copy)) is not None:
             copy, position, host = read.copy, read.position, read.host
         search.sources.output.status("copy.compares", name=second_cluster.name)
@@ -114,6 +124,7 @@ class Comparer:
         stored = backup.point.stored
         if client is not None and lacks_v2_writes(search.session, stored):
             screening = replace(screening, has_lost_log_entry=True)
+        # Revision 1 means that no v3 key was ever written.
         is_empty = copy.revision <= 1 and stored.v2_backup is None
         if is_empty or not screen.has_sign_of_break(copy, screening, data):
             return copy
@@ -137,9 +148,12 @@ class Comparer:
         comparison = self._compare(keys, copy_files, v2_keys)
         if isinstance(comparison, Unknown):
             return self._uncompared(copy, comparison, screening)
+        # A leftover is a file whose last write is over a week old.
         copy = replace(copy, is_leftover=is_leftover(copy, current_data.now))
         origin = self.search.origin_of(copy_files.host) if copy_files is not None else None
         copy = relate(copy, comparison, screening, current_data, origin)
+        # The two share no history, and the other members have formed a new cluster with the same IDs after losing their
+        # data. So the copy has the data from before that loss.
         if not comparison.is_related and screen.have_peers_started_empty(screening, self.search.facts.members):
             copy = replace(copy, relation=Relation.PREDECESSOR)  # `relate` can only infer that from file times
         return replace(copy, is_settled=is_settled(copy, current_data))
@@ -164,7 +178,11 @@ class Comparer:
         return with_v2(comparison, self.current.v2_keys, v2_keys)
 
     def _uncompared(self, copy: DataCopy, unknown: Unknown, screening: Screening) -> DataCopy:
-        """Mark a copy whose keys could not be compared. Without a sign of a break, the report only names it."""
+        """Return a copy whose keys could not be compared.
+
+        A member, or a copy with a sign of a break, gets the relation UNKNOWN: it may have lost writes. Any other copy
+        keeps its relation, and the report only says that it was skipped.
+        """
         copy = replace(copy, judgement=judge(None))
         if copy.kind is CopyKind.MEMBER or screen.has_sign_of_break(copy, screening, self.current.data):
             return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)
@@ -183,32 +201,39 @@ class Comparer:
 
 def _may_stand_in_for(later: DataCopy, earlier: DataCopy, now: float) -> bool:
     """Whether the result of one copy also holds for the other, if that is an earlier state of it."""
+    # `later` must not hide a better copy. It could if its own result is taken from a still later copy (`continued_by`),
+    # if it is damaged, or if another user could have written its file.
     if later.continued_by or later.is_damaged or not later.is_trusted:
-        return False  # it must not hide a better copy
+        return False
     if earlier.is_server and not later.is_server:
-        return False  # a server needs a repair of its own
+        return False  # a server's data needs a repair of its own, which the result of a mere file would hide
     if is_leftover(later, now) and not is_leftover(earlier, now):
-        return False  # it may be of an earlier installation
+        return False  # only `later` is over a week old, so it may be of an earlier installation
     if later.comparison is None:
-        return later.is_settled
-    # A copy of another history may just have deleted the lost keys, which an earlier one still has.
+        return later.is_settled  # without a comparison, only the decision to ignore it can be passed on
+    # CONTAINED means that `later` shows no lost write. That holds for `earlier` only if the current data can be a later
+    # state of `later`. A copy of another history may just have deleted the lost keys, which an earlier one still has.
     return later.relation is not Relation.CONTAINED or later.comparison.theirs.may_be_earlier_state
 
 
 def _is_later_state(later: ReadCopy, read: ReadCopy) -> bool:
     """Whether further writes can have turned `read` into `later`. Raises Problem, OSError."""
+    # Try the cheap test first: look up a few of the writes of `read`, including its last, in the db file of `later`.
     screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
     if read.may_have_v2_keys or not screen.may_be_earlier_state(screening, later.position):
         return False
     if screen.has_last_write(screening):
         return True
+    # That was inconclusive, so compare all keys. `differences` is what only `read` has.
     differences = compare(reading.read_keys(later), reading.read_keys(read)).theirs
     if read.copy.kind is CopyKind.SNAPSHOT:  # a cluster keeps running after a snapshot, and may delete any key
         return differences.may_be_earlier_state
-    return is_earlier_state(differences)  # a history may have ended in this directory
+    # A history may have ended in this directory, so `later` must also have all of its keys that have no lease.
+    return is_earlier_state(differences)
 
 
 def _with_result_of(later: DataCopy, earlier: DataCopy) -> DataCopy:
+    """Return `earlier` with the result of `later`, whose name it records in `continued_by`."""
     return replace(
         earlier,
         continued_by=later.name,
@@ -242,5 +267,6 @@ def _could_be_best_source(search: CopySearch, read: ReadCopy, newest: DataPositi
     is_damaged_member = read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged
     has_competitors = len(search.found) > 1 or search.has_backups
     if is_damaged_member and has_competitors and needs_new_cluster(search.case):
+        # It cannot win if the best intact data has every entry of its log.
         return newest is None or not is_prefix(read.position, newest)
     return False

@@ -3,6 +3,9 @@
 A member that is not at its listed address is looked for on this machine, on the endpoints' hosts and, if hosts may have
 exchanged addresses, on those of the other silent members. A match there counts only if that host lacks an address at
 which the member listens or is listed.
+
+`inspect_installation` raises nothing: its result has a `problem` instead. `NotInstalled` means that the host has no
+etcd, and `OnlyOtherMembers` that it has only the settings of other members.
 """
 
 from __future__ import annotations
@@ -43,8 +46,9 @@ def find_installation(
     known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
     installation = inspect_installation(known, settings)
     if has_new_address and installation.problem is not None and installation.server is None:
-        # The operator may have put the new address into its settings already.
+        # No server there has the listed URL. The operator may have put the new address into its settings already.
         return inspect_installation(known, settings, has_new_address=True)
+    # A founding member has never joined: only settings name it, or it is listed by name but has never started.
     is_founding_member = not member.has_id or (member.health is Health.UNSTARTED and member.has_name)
     if is_founding_member and (namesake := find_stopped_namesake(member, installation)) is not None:
         # Its URL comes from `initial-cluster`. Its other settings have another one, which is why it cannot start.
@@ -52,6 +56,7 @@ def find_installation(
 
     if installation.problem is None:
         return installation
+    # It cannot have moved if it is a pod, if its host is set explicitly, or if it runs at its listed address.
     is_location_certain = bool(installation.host.pod) or "ssh" in settings or member.health.is_running
     if is_location_certain:
         return installation
@@ -63,6 +68,7 @@ def find_installation(
 
 
 def _has_moved(member: MemberFacts, installation: Installation) -> bool:
+    """Whether the host lacks an address at which the member listens, or it and the settings have a new address."""
     return bool(listeners.addresses_if_moved(installation) or listeners.configured_address(member, installation))
 
 
@@ -79,7 +85,11 @@ def addresses_in_settings(member: MemberFacts, installations: Iterable[Installat
 
 
 def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Installation | None:
-    """On a host where no server has the member's URL, find a stopped one whose own `initial-cluster` gives it that."""
+    """Find a stopped server that is meant to be this member, on a host where no server has the member's peer URL.
+
+    `unmatched` is the failed inspection of that host. A server is meant to be the member if its `initial-cluster` has
+    the member's URL under the server's own name. It must also have a data dir, and a unit or a manifest.
+    """
     if unmatched.server is not None or not isinstance(unmatched.problem, OnlyOtherMembers | NotInstalled):
         return None
     with suppress(Problem):  # the caller reports the problem of `unmatched`

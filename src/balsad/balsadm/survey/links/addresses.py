@@ -6,6 +6,14 @@ a fault, `right` is the corrected setting, and `variant` selects the wording of 
 
 A URL need not have an address of its member's host, nor the port at which that listens: NAT, a proxy or a load
 balancer may be between them. So such a difference is a fault only if no connection opens.
+
+    node.peer_urls       its URLs in the member list
+    node.urls(SETTING)   the URLs in its own settings
+    node.addresses       the addresses at which other hosts may reach its host; empty if unknown
+    node.has_moved       its host may have a new address. A repair corrects that, so most rules skip it
+    a.is_beside(b)       both are on one host
+    view.connects        by host and port: whether a connection has opened; absent if none was tried
+    leads_to(url, node)  the URL has an address of the node's host
 """
 
 from __future__ import annotations
@@ -37,7 +45,7 @@ from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
     """Find the hosts on which the name in a peer URL does not resolve, or leads to the wrong host."""
     urls, sources = tcp_urls(target.peer_urls), _sources(target, nodes)
-    if not urls or as_address(name := hostname_of(urls[0])):
+    if not urls or as_address(name := hostname_of(urls[0])):  # an IP address needs no resolution
         return
     right_address = _address_of(target, nodes)
     facts = {"name": name, "address": right_address, "variant": "known" if right_address else ""}
@@ -53,6 +61,7 @@ def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
 def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node]) -> bool:
     """Whether the source resolves the URL's name to another member, or to an address that it cannot reach."""
     resolved = source.resolve(url)
+    # Only a real name that resolves can be wrong. On the target's own host, any local address is acceptable.
     if not resolved or as_address(hostname_of(url)) or hostname_of(url) == "localhost" or source.is_beside(target):
         return False
     if not set(resolved).isdisjoint(target.addresses):
@@ -72,6 +81,8 @@ def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node])
 def _address_of(target: Node, nodes: Sequence[Node]) -> str:
     """Return the address that its name should have; empty if no host shows it."""
     resolved = addresses_of(target.peer_urls[0], nodes)
+    # Prefer the host's addresses that the name has somewhere, or at which the member listens. If the host's addresses
+    # are unknown, take those of the name that belong to no other member.
     if target.addresses:
         listened = [hostname_of(url) for url in target.urls(LISTEN_PEER)]
         candidates = [address for address in target.addresses if address in resolved or address in listened]
@@ -85,6 +96,7 @@ def missing_addresses(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
     """Find a listen URL with an address that the host lacks."""
     if not node.addresses or node.view.binds_any_address or node.serves:
         return
+    # A host that may have moved is judged only if its listed peer URL still leads to it.
     is_in_place = any(leads_to(url, node, nodes) for url in tcp_urls(node.peer_urls))
     if node.has_moved and not is_in_place:
         return
@@ -141,12 +153,14 @@ def unserved_client_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLi
     if are_own and all(_is_unserved(url, node, LISTEN_CLIENT, nodes) for url in urls):
         right = [with_host(urls[0], own_address(node, nodes) or "0.0.0.0")]
         if hostname_of(right[0]) != "0.0.0.0":
+            # Keep its loopback listeners, unless the corrected URL already listens on all addresses.
             right += [url for url in listened if hostname_of(url) in ("127.0.0.1", "localhost", "::1")]
         yield node.broken(Cause.CLIENT_URL_UNSERVED, LISTEN_CLIENT, url=urls[0], right=",".join(right))
 
 
 def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> bool:
     """Whether connections to a URL certainly do not arrive at the listeners of this setting."""
+    # `port_owners` are the member's listen URLs, of either setting, that get the connections to the URL.
     local_addresses = addresses_of(url, nodes).intersection(node.addresses)
     if is_loopback(hostname_of(url)):
         local_addresses = set(node.resolve(url))
@@ -156,7 +170,7 @@ def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> b
         for listen_url in node.urls(name)
         if _covers(listen_url, local_addresses, url)
     ]
-    if port_owners:  # no proxy can have that port
+    if port_owners:  # no proxy can have that port, so one of them must be of this setting, with the right scheme
         return not any(
             listen_url in node.urls(setting) and urlsplit(listen_url).scheme == urlsplit(url).scheme
             for listen_url in port_owners
@@ -164,6 +178,7 @@ def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> b
     # The URL has no address of this host, but NAT may lead it to a listener with its scheme and port.
     if not local_addresses and any(may_serve(listen_url, url) for listen_url in node.urls(setting)):
         return False
+    # The settings do not decide it, so the attempts to connect do.
     results = {source.view.connects.get(port_of(url)) for source in nodes}
     has_failed, has_connected = False in results, True in results  # None: that host has not tried
     return has_failed and not has_connected
@@ -186,6 +201,7 @@ def closed_ports(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
     closed = [node for node in sources if urls and all(node.view.connects.get(port_of(url)) is False for url in urls)]
     if not closed:
         return
+    # `is_reached`: some other host, or the member's own, can connect to the URL.
     url, is_reached = urls[0], any(node.view.connects.get(port_of(urls[0])) for node in nodes)
     if is_loopback(hostname_of(url)) or not all(node.resolve(url) for node in closed):
         return  # `doctor` reports a loopback address from the member list alone

@@ -2,6 +2,16 @@
 
 The db file lags behind the log. For example, it has applied entry 60 and is at revision 50, and the log also has two
 puts at 61 and 62. Then `db_revision` is 50, and `revision` is 52. Damage is no error: it becomes a reason.
+
+The position's `db_reason` describes damage to the db file, and its `reason` damage to the log. Its other indexes are:
+
+    db_index   the last entry that the db file has applied
+    begins     the log's last Raft snapshot, after which it has entries; 0 if it has all entries
+    index      the log's last entry
+    changed    the log's last change of members; 0 if it has none
+
+The member list and Raft's configuration are stored separately, and can disagree. `has_known_roles` is False if the list
+has a learner that Raft does not confirm, or lacks one of Raft's voters.
 """
 
 from __future__ import annotations
@@ -38,17 +48,20 @@ def read_copy(name: str, data_dir: str) -> DataPosition:
 
 
 def read_rebuilt(name: str, db_path: str, wal_dir: str, db_reason: str) -> DataPosition:
-    """The position of a log whose own db file is unreadable. `db_path` is a salvaged one that has all its entries.
+    """Return the position of a log whose own db file is unreadable, for the reason `db_reason`.
 
-    Those after the commit index count as unapplied, as they would have been: a later leader may have rejected them.
+    `db_path` is a salvaged db file that has applied all entries of the log. Those after the commit index still count as
+    unapplied, as in the original file: a later leader may have rejected them.
     """
     disk = real_env().disk
     with open_view(db_path) as view:
         db = read_db_state(view)
     log = read_log_end(disk, name, wal_dir)
+    # Describe the db as it was at the commit index. Each later write has added at most one revision.
     uncommitted_count = sum(index > log.commit for index in log.writes)
     committed_revision = max(1, db.revision - uncommitted_count)  # a lower bound
     committed = replace(db, revision=committed_revision, stored=replace(db.stored, index=log.commit), reason=db_reason)
+    # `read_local_log` only estimates the final revision. The salvaged file has the exact one.
     return replace(read_local_log(disk, name, wal_dir, committed), revision=db.revision)
 
 
@@ -64,7 +77,9 @@ class DbState:
     revision: int = 0
     compacted: int = 0
     stored: StoredMembers = field(default_factory=StoredMembers)
+    """The member list, and the index of the last applied entry."""
     state: StoredState = field(default_factory=StoredState)
+    """The state besides the keys: users, roles and leases. Its `mark` reduces it to digests for comparisons."""
     reason: str = ""
     """Why the file cannot be read, or only in part; empty if it is intact or missing."""
 
@@ -104,7 +119,11 @@ def read_db_state(view: View) -> DbState:
 
 
 def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState, since: int = 0) -> DataPosition:
-    """Read a log on this machine, and combine it with the state of its db file. `since`: see `summarize_log`."""
+    """Read a log on this machine, and combine it with the state of its db file.
+
+    With `since`, the directory has only the WAL segments from that committed entry on.
+    """
+    # A zombie is a listed member that was removed, or that Raft's configuration lacks. It counts as a former peer.
     was_always_alone = len(db.stored.members + db.stored.zombies) == 1 and not db.stored.removed
     try:
         log = summarize_log(disk, wal_dir, was_always_alone=was_always_alone, since=since)
@@ -134,6 +153,7 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState, since: int 
 def _with_raft_roles(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:
     """Take the roles from Raft's configuration: as the db file and the last snapshot have it, and its later changes."""
     snapshot = log.start.conf_state or ConfState()
+    # Add the names that only the log has, and turn the learners that the log promotes into voters.
     members = with_published(position.members, log.published)
     members = with_raft_voters(members, log.changed_ids(ConfChangeType.ADD_NODE))
     learners = db.stored.raft_learners | hex_ids(snapshot.learners) | log.changed_ids(ConfChangeType.ADD_LEARNER_NODE)
@@ -148,9 +168,11 @@ def _learner_ids(members: Iterable[KnownMember]) -> set[str]:
 def _with_unapplied_entries(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:
     """Advance the revision, the leases and the member list by the entries that the db file lacks."""
     unapplied = [log.writes[index] for index in position.unapplied_indexes]
-    # An older db file may have been copied here, or the leader's snapshot may not be installed yet.
+    # Count the entries between the db file's last and the log's first, which neither has. An older db file may have
+    # been copied here, or the leader's snapshot may not be installed yet.
     skipped_count = max(0, position.begins - position.db_index)
     if position.has_db:
+        # This is an upper bound: each skipped entry is assumed to have made a revision.
         new_revisions = skipped_count + sum(write.may_change_keys for write in unapplied)
         position = replace(position, revision=position.db_revision + new_revisions)
 

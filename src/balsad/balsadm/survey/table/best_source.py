@@ -7,6 +7,10 @@ A "survivor" is a member whose data is intact. Without `--from`, the copy that k
     a damaged member, or the backup     `recover data` or `restore latest`
     anything else found on a host       the operator must name it with `--from`
     an untrusted file, or no copy       the operator must supply a file
+
+A file is *untrusted* if another user could have written it. `case.having(*INTACT)` are the survivors, `case.lost` the
+members whose hosts are unreachable or have no etcd, and `case.answers.source` is the value of `--from`. In a
+`Situation`, `command` is the advice and `otherwise` the alternative. `repaired_by` builds one that `recover` can run.
 """
 
 from __future__ import annotations
@@ -66,6 +70,7 @@ def best_copy(case: Case) -> Iterator[Situation]:
     has_alternatives = len(copies) > 1 and not all(map(is_survivor, copies))
     if situation.action is None or has_alternatives:
         situation = replace(situation, copies=tuple(copies))
+    # The text names the source: the survivor that `--from` names, or else the best copy.
     chosen = next((copy for copy in filter(is_survivor, copies) if copy.name == case.answers.source), top_ranked)
     yield situation.with_facts(survivors=", ".join(survivors), source=chosen.name, revision=chosen.revision)
 
@@ -76,6 +81,7 @@ def no_source(case: Case) -> Iterator[Situation]:
 
 
 def _from_survivors(case: Case) -> RecoverQuorum:
+    """Return `recover quorum`, with the operator's `--from` if there is one, and the lost members as gone."""
     return RecoverQuorum(case.answers.source, names_of(case.lost))
 
 
@@ -94,7 +100,7 @@ def _from_other_copy(case: Case, best: DataCopy) -> Situation:
         command = recover_with("--from", best.name, *gone_flag(case.lost))
         return Situation(SituationId.FOUND_COPY, command=command, question=Question.SOURCE)
     action = _rebuild_action(case, best.name)
-    if case.having(*INTACT):
+    if case.having(*INTACT):  # there are survivors, but this copy has more data
         return repaired_by(action, SituationId.MORE_ELSEWHERE)
     if best.kind is CopyKind.BACKUP:
         return repaired_by(action, SituationId.BACKUP_ONLY)
@@ -102,8 +108,10 @@ def _from_other_copy(case: Case, best: DataCopy) -> Situation:
 
 
 def ask_for_file(case: Case) -> Situation:
+    """Build the situation for a cluster without usable data. It asks for a file, or for another place to search."""
     command = recover_with("--from", "FILE", *gone_flag(case.lost))
     if balancer := case.facts.load_balancer:  # other control planes may have the data
+        # The advice is to run `recover` on one of them. Restoring a file is only the alternative.
         facts = {"variant": "control-plane", "balancer": balancer}
         return Situation(
             SituationId.NO_DATA, names_of(case.facts.members), ON_OTHER_CONTROL_PLANE, command, facts=facts
@@ -115,6 +123,10 @@ def ask_for_file(case: Case) -> Situation:
 
 
 def _rebuild_action(case: Case, source: str) -> Rebuild:
+    """Return the rebuild that reads `source`: `recover quorum`, `recover data` or `restore`, by its kind.
+
+    If the source is a server that the member list lacks, `members` adds it and its peers to the new cluster.
+    """
     servers = [copy for copy in case.facts.copies if copy.name == source and copy.is_server]
     action = rebuild_from(case, source, RecoverQuorum)
     return replace(action, gone=names_of(case.lost), members=reunited_members(case.facts, servers))

@@ -8,6 +8,10 @@
     invalid_certificates   one has expired, or lacks an address          `certs renew`
     stopped_members        members with data are stopped or hung         start them, in a safe order
     running_members        a member runs, but does not serve             a command that shows why
+
+In a `Situation`, `command` is the advice, `otherwise` the alternative, and `variant` selects the wording. A
+`BrokenLink` is the first fault on the way to a member's URL, such as a name that does not resolve. `facts.has_no_data`
+means that every host was searched, and that no member, copy or backup has a key.
 """
 
 from __future__ import annotations
@@ -89,7 +93,7 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
 
 def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Sequence[MemberFacts]) -> Situation:
     """Adapt the advice for a broken URL to its cause and to the state of the cluster. `variant` selects the text."""
-    if link.is_renewable:
+    if link.is_renewable:  # a new certificate corrects the fault
         renewal = RenewCertificates(case.facts.has_expired_ca)
         if case.facts.has_no_data:  # a renewal waits for the members, which may need more than that
             return replace(situation, command=renewal.line).with_facts(variant="renew")
@@ -97,11 +101,14 @@ def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Seque
     # A link with a `test` has a command that shows the fault, which the operator must then correct.
     if link.test:
         return replace(situation, command=link.test).with_facts(variant="test")
+    # The member advertises another peer URL than the list has for it, and the cluster can still change its list.
     if link.cause is Cause.OTHER_PEER_URL and case.facts.has_quorum:
         return replace(situation, otherwise="").with_facts(variant="add-again")
+    # No data was found, so this may be a new cluster. If it is not, the operator must supply a file.
     if case.facts.has_no_data or not case.facts.members:
         return replace(situation, otherwise=recover_with("--from", "FILE")).with_facts(variant="new")
     if not case.facts.has_quorum:
+        # The quorum depends on members that have never started. The alternative is a rebuild without them.
         if all(member.health is Health.UNSTARTED for member in members):
             return replace(situation, otherwise=RecoverQuorum().line).with_facts(variant="awaited")
         if any(member.host.data is DataState.MISSING or member.host.has_only_bootstrap_data for member in members):
@@ -123,6 +130,7 @@ def invalid_certificates(case: Case) -> Iterator[Situation]:
     facts = case.facts
     unconnected = case.having(Condition.WAITING, Condition.REJECTING)
     unconnected = [member for member in unconnected if member.health is not Health.ACCESS_DENIED]
+    # Running members count if TLS may be why they lack a leader or reject connections. A refused login is not TLS.
     affected = unconnected if _has_invalid_certificate(case, unconnected) else []
 
     # Neither a start nor a repair of its data would bring back a member whose own certificate has expired.
@@ -133,6 +141,7 @@ def invalid_certificates(case: Case) -> Iterator[Situation]:
     if not affected:
         return
     renewal = RenewCertificates(facts.has_expired_ca)
+    # An early certificate is not valid yet.
     is_early = bool(facts.early_certificates) or any(member.host.has_early_certificate for member in affected)
     if is_early and not expired:  # a clock may be wrong, and would also give new certificates wrong dates
         yield offered(renewal, SituationId.CERTIFICATES, *names_of(affected)).with_facts(variant="early")
@@ -141,6 +150,7 @@ def invalid_certificates(case: Case) -> Iterator[Situation]:
 
 
 def _has_invalid_certificate(case: Case, unconnected: Sequence[MemberFacts]) -> bool:
+    """Whether a certificate is outside its dates or lacks its host's address, or a member's log reports a bad one."""
     facts = case.facts
     if facts.has_expired_ca or facts.expired_certificates or facts.early_certificates:
         return True
@@ -164,6 +174,7 @@ def start_situation(case: Case) -> Situation | None:
     members = first_to_start(case)
     if not members:
         return None
+    # A member that has exited with an error may have damaged data, unless the error is known to be about its settings.
     failed = [member for member in members if member.host.has_failed]
     maybe_damaged = [member for member in failed if not member.host.has_failed_on_settings]
     return Situation(
@@ -197,6 +208,7 @@ def running_members(case: Case) -> Iterator[Situation]:
     is_majority_running = case.facts.has_quorum or case.have_quorum(*RUNNING)
     if not is_majority_running:
         return  # they only wait for the missing majority
+    # These members keep rejecting a peer that connects from an address which its certificate lacks.
     if rejecting := [member for member in case.having(*RUNNING) if member.host.rejected_source]:
         addresses = ", ".join(dict.fromkeys(member.host.rejected_source for member in rejecting))
         facts = {"variant": "source", "addresses": addresses}

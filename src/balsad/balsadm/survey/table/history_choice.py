@@ -15,6 +15,9 @@ If the members are only stopped, and no file is better than their data, the rule
 In the resulting `Situation`, `command` is that advice, `otherwise` the alternative, and `variant` selects the text.
 A second cluster is a running server with a history of its own, such as a member restarted with --force-new-cluster.
 `history_sides.py` determines the two sides, and `history_repair.py` the action.
+
+A copy `is_server` if it is the data of a member or of an unlisted server; any other copy is called a file here.
+`facts.second_clusters` also lists members that follow our leader but have extra writes. Those have `is_member` set.
 """
 
 from __future__ import annotations
@@ -63,7 +66,8 @@ def other_histories(case: Case) -> Iterator[Situation]:
 
     situation = _advise(case, our_copy(case.facts, our_members), others)
     if situation is not None:
-        if action is None and (situation.way_back or situation.objects):  # a full database accepts no key
+        # These two fields mark advice that writes keys to the running cluster. A full database must be freed first.
+        if action is None and (situation.way_back or situation.objects):
             yield from members.nospace_alarm(case)
         yield replace(situation, action=action).with_facts(ours=", ".join(names_of(our_members)))
 
@@ -71,6 +75,7 @@ def other_histories(case: Case) -> Iterator[Situation]:
 def went_back(case: Case) -> Iterator[Situation]:
     """Ask for a file, or for the decision to keep a cluster that is behind its record while no copy has the rest."""
     serving = [member for member in case.facts.voters if member.health.is_serving]
+    # `setback` is set if the cluster serves an earlier state than balsadm has recorded.
     if case.facts.setback is None or not serving or competing_copies(case):
         return
     keep = recover_with("--from", serving[0].name)
@@ -92,12 +97,12 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
     choice = _plain_choice(ours, others, is_ours_first=is_ours_first)
     keep_ours = recover_with("--from", ours.name)
 
-    if theirs.unknown is not None:
+    if theirs.unknown is not None:  # the comparison was tried, and has failed
         read_theirs = _command_to_read(facts, theirs, needs_login=theirs.unknown.needs_login)
         choice = replace(choice, id=SituationId.UNCOMPARED, command=read_theirs, otherwise=keep_ours)
         return choice.with_facts(reason=theirs.unknown.reason)
 
-    if theirs.comparison is None and not facts.are_copies_read:
+    if theirs.comparison is None and not facts.are_copies_read:  # this survey compares no keys
         return replace(choice, command=RECOVER, otherwise="").with_facts(variant="unread")
 
     if should_merge and facts.has_quorum:
@@ -113,6 +118,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
 
     if is_ours_first and _is_one_replaceable_member(facts, others):
         return replace(choice, command=RecoverMember(theirs.name, theirs.peer_url).line)
+    # Only files compete, and one of them is better than the cluster's data: the advice is to go back to it.
     if choice.id is SituationId.WRITES_ELSEWHERE and not is_ours_first:
         return choice.with_facts(variant="back")
     return choice
@@ -135,6 +141,7 @@ def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> Next
 
 
 def _has_second_cluster(facts: Facts) -> bool:
+    """Whether a running server follows another leader than ours, or is its own."""
     return any(not second_cluster.is_member for second_cluster in facts.second_clusters)
 
 
@@ -170,7 +177,10 @@ def _plain_choice(ours: DataCopy, others: Sequence[DataCopy], *, is_ours_first: 
 
 
 def _can_merge(copy: DataCopy) -> bool:
-    """Whether the copy is a file, and a merge keeps keys that either side alone would lose."""
+    """Whether the copy is a file, and a merge keeps keys that either side alone would lose.
+
+    That needs a file that no other user could have written, a common history, and writes on both sides since.
+    """
     if copy.is_server or not copy.is_trusted or copy.relation is not Relation.DIVERGED:
         return False
     if copy.comparison is None or copy.comparison.common is None:
@@ -183,6 +193,7 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
     """Whether to advise keeping the current data."""
     if theirs.comparison is None:
         return True  # nothing replaces the current data without a comparison
+    # The file lacks keys that were deleted in its history, and that the serving cluster still has.
     if facts.has_quorum and not theirs.is_server and theirs.comparison.theirs.deleted:
         return True  # the cluster may have been restored to undo these deletions
 
@@ -194,6 +205,7 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
 
 
 def _is_second_cluster_at_our_address(facts: Facts, copy: DataCopy) -> bool:
+    """Whether the copy is a second cluster that responds at the address of one of our members."""
     is_second_cluster = any(
         second_cluster.name == copy.name and not second_cluster.is_member for second_cluster in facts.second_clusters
     )
@@ -219,7 +231,7 @@ def _unexamined_second_clusters(case: Case, rebuild: Rebuild) -> Iterator[Situat
     """Ask for access to a second cluster whose settings were not read. The rebuild would leave it serving."""
     included = {entry.partition("=")[0] for entry in rebuild.members}  # each is NAME=URL
     for second_cluster in case.facts.second_clusters:
-        # A clone has a member's peer URL and IDs.
+        # `is_apart`: only the hosts' settings connect it with this cluster. A clone has a member's peer URL and IDs.
         is_at_other_address = second_cluster.is_apart and not second_cluster.is_clone
         if is_at_other_address and second_cluster.name not in included | case.answers.gone:
             yield Situation(

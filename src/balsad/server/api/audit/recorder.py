@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from balsad.server.transport.call import Call
     from balsad.server.transport.rpc_server import RpcServer
 
+# The methods that are always recorded, by service. The other methods of these services count as reads.
 _WRITES: Final = {
     "KV": "Put DeleteRange Txn Compact",
     "Lease": "LeaseGrant LeaseRevoke",
@@ -56,9 +57,12 @@ class Recorder:
     def __init__(self, file: AuditFile, clock: Clock, *, reads: bool) -> None:
         self._file = file
         self.lost = file.lost
+        """Counts the entries that could not be written to disk."""
         self.reads = reads
+        """Whether all reads are recorded, and not only those refused for missing permission."""
         self._loop = asyncio.get_running_loop()
         self.ends = entries.FinishedCalls(Stamps(clock.time).now, self._write_soon, RateLimit(clock.monotonic))
+        """The finished calls and other entries that wait for the next write. The first one starts the timer."""
         self.on_end = self.ends.add
         """Called with each finished call. A hot path."""
         self._revoked: dict[int, list[bytes]] = {}
@@ -81,7 +85,12 @@ class Recorder:
         self.add(entries.who_calls(call), fields, is_authenticated=bool(call.user) or not self.ends.requires_login())
 
     def on_revoked(self, lease_id: int, keys: list[bytes]) -> None:
-        """Retain the keys of a revoked lease for the call's audit entry. A local call ends in this loop iteration."""
+        """Retain the keys that a revocation has deleted, for its audit entry.
+
+        Every member calls this when it applies a revocation. If this member's client has requested it, that call ends
+        in the same event-loop iteration, so `_write` finds both. `on_expired` uses them for an expiry. `_write`
+        discards all others.
+        """
         if not self._revoked:
             self._write_soon()
         self._revoked[lease_id] = keys
@@ -117,6 +126,7 @@ class Recorder:
         self._loop.call_later(GATHER_S, self._write)
 
     def _write(self) -> None:
+        """Format the gathered entries, and pass them to the file."""
         lines, count = self.ends.take(self._revoked, reads=self.reads)
         self._revoked.clear()
         if count:
@@ -164,9 +174,12 @@ def record_calls(
 
     member.metrics.on_scrape.append(copy_suppressed)
     auth = member.auth
+    # Rejections of clients that have not logged in are rate-limited. The header supplies the revisions of plain puts.
     recorder.ends.requires_login = lambda: auth.enabled
     recorder.ends.header = member.header
-    # A method's fast path has no Call, so it would not be recorded. `with_fast` turns it off if reads are recorded.
+    # `note_ends` reports the end of each Call. Some reads take a fast path that creates no Call, and so go unreported.
+    # `with_fast=True` asks for those too, which it achieves by disabling the fast path. That is needed only to record
+    # all reads: a write or a refused request never ends on the fast path.
     for method in server.methods:
         if method.path in WRITES:
             method.note_ends(recorder.on_end, with_fast=recorder.reads)

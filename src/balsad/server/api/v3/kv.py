@@ -10,6 +10,10 @@ Writes are checked here, and proposed by `Service`. `raw` is always the encoded 
 
 The fast path needs `headers.memo`, the `Caller` that the interceptor has cached for an earlier request with the same
 headers. If `txn_now` cannot respond, the `Txn` that it returns reaches `txn` as `call.prepared`.
+
+`read_get`, `read_put` and `read_txn` parse the common, *plain* forms of a request directly from its bytes. For other
+forms they return nothing, and protobuf decodes it. A plain get asks for one key. `interceptor.admit` counts a request,
+and refuses it without a leader if the client requires one, or on a learner unless its second argument is true.
 """
 
 from __future__ import annotations
@@ -47,6 +51,8 @@ _Read: TypeAlias = "bytes | rpc_pb2.RangeRequest | Txn"
 
 
 class KvApi:
+    """The handlers of the KV service. `register` adds them to a server."""
+
     def __init__(self, service: Service, interceptor: Interceptor) -> None:
         parts, applier = service.parts, service.driver.applier
         self._service = service
@@ -54,16 +60,16 @@ class KvApi:
         self._proposals = service.proposals
         self._access = service.access
         self._auth = parts.auth
-        self._permission = applier.auth
+        self._permission = applier.auth  # checks a whole txn; `_auth` checks single ranges
         self._store = parts.store
         self._header_at = parts.header.at
-        self._tally = applier.counts
+        self._tally = applier.counts  # the counts of operations, for the metrics
         self._large = LargeResponseCache(parts.store, parts.header)
         self._long = LongRanges(service, self._large)
         self._reads = self._long.reads
         self._long_txns = LongTxns(parts.store, self._header_at, self._tally, self._long)
         self._operations_max = parts.config.max_txn_ops
-        self._checks_sorting = parts.config.level.has_new_errors
+        self._checks_sorting = parts.config.level.has_new_errors  # etcd refuses invalid sort options from 3.6 on
         self._large_txns = LargeTxns(service, self._check_txn, self._serve_txn)
         self.ranges = 0
         """Number of range requests, for the metrics."""
@@ -108,6 +114,7 @@ class KvApi:
         """The response for one key; None if it has to be sent in pieces."""
         store = self._store
         kv = store.get(key)
+        # The constant is the lowest that the limit can be, so comparing it first saves a call for small values.
         if kv is not None and len(kv) > CROWDED_WHOLE_BYTES_MAX and len(kv) > self._reads.whole_bytes_max():
             return None
         return get_response(self._header_at(store.current_revision), kv)
@@ -115,6 +122,7 @@ class KvApi:
     def _read_at_once(self, raw: bytes, read: rpc_pb2.RangeRequest | Txn) -> bytes | None:
         """The response; None if the read is long, or turns out to be large. Raises: CompactedError, FutureRevError."""
         store = self._store
+        # Limit the bytes read and the keys scanned. Beyond that, the store raises ReadLimitError.
         store.read_bytes_left = self._reads.whole_bytes_max()
         store.scan_keys_left = self._long.keys_min
         try:
@@ -127,7 +135,11 @@ class KvApi:
             store.read_bytes_left = NO_READ_LIMIT
 
     def _known(self, headers: Headers, certificate_name: str | None) -> Identity:
-        """The caller's cached identity. Raises: AuthOldRevisionError if there is none."""
+        """Return the caller's cached identity.
+
+        Without one, it raises AuthOldRevisionError. The fast path catches that, and leaves the request to the normal
+        path.
+        """
         who = self._access.known(headers, certificate_name)
         if who is None:
             raise AuthOldRevisionError
@@ -205,12 +217,14 @@ class KvApi:
         """Propose a put. A plain one is parsed from its bytes; any other is decoded by protobuf and checked."""
         self._interceptor.admit(call.headers)
         put: Any = read_put(raw)  # an Operation; `Service.put` says why it has no type
+        # A kind other than PUT keeps the key's previous value or lease, which needs the checks.
         if put is None or put[0] != PUT:
             request = decode(rpc_pb2.PutRequest, raw)
             raw = known_bytes(request)
             put = put_of(request)
             check_operation(put)
-        # A tracked put without a lease (4) and prev_kv (5) is written to the audit log by its key (1) alone.
+        # `put` is (kind, key, key field, value field, lease, prev_kv, detail). `call.asked` is set if the call's end is
+        # reported, as to the audit log. That needs only the key of a put without a lease and without prev_kv.
         if call.asked is not None and put[0] == PUT and not put[4] and not put[5]:
             call.plain_key = put[1]
         self._service.put(call, raw, put)

@@ -5,6 +5,9 @@
 
 Followers keep the records; with `--experimental-enable-lease-checkpoint-persist` also across a restart.
 
+A *record* is a lease's last checkpoint. A *clear* is the checkpoint of 0 that a renewal needs. No older checkpoint of
+that lease may follow a clear in the log, because the next leader would then shorten the renewed lease.
+
 Source: etcd server/lease/lessor.go (checkpointScheduledLeases, Renew), server/etcdserver/server.go (SetCheckpointer).
 """
 
@@ -32,23 +35,26 @@ BATCHES_IN_FLIGHT_MAX: Final = 10
 
 
 class LeaseCheckpoints:
+    """Proposes checkpoints and clears. Only the leader, whose lessor `is_primary`, measures the leases' time."""
+
     def __init__(self, proposals: Proposals, driver: Driver, lessor: Lessor) -> None:
         self._proposals = proposals
         self._driver = driver
         self._lessor = lessor
-        self._in_flight = 0
+        self._in_flight = 0  # the batches of checkpoints that are proposed, and have no result yet
         self._clearing: Counter[int] = Counter()  # by lease ID, the clears that are proposed but not yet applied
-        self._unsettled = (0, 0)  # term and last index of the log when a clear last timed out
+        self._unsettled = (0, 0)  # the term and the log's last index when a clear last failed
 
     def check(self, now: float) -> None:
         """Propose the records that are due by `now`."""
         if not self._lessor.is_primary:
             return
         if (self._driver.node.term, self._driver.applier.applied_index) < self._unsettled:
-            # That clear may still be applied, and a renewal would then overlook a checkpoint that follows it.
+            # A clear that timed out may still be in the log. Wait until that part of the log is applied, or the term
+            # has changed. Otherwise a renewal could overlook a checkpoint that follows the clear.
             return
         while self._in_flight < BATCHES_IN_FLIGHT_MAX:
-            due = self._lessor.due_checkpoints(now)
+            due = self._lessor.due_checkpoints(now)  # the next batch, as (lease ID, remaining TTL)
             if not due:
                 return
             # A checkpoint that follows a clear in the log would undo the renewal at the next election.
@@ -59,7 +65,7 @@ class LeaseCheckpoints:
             self._in_flight += 1
             self._propose(due, self._on_recorded)
             if self._in_flight == before:
-                return  # refused
+                return  # the proposal was refused at once, so `_on_recorded` has already run
 
     def clear(self, lease_id: int, done: Callable[[RequestError | None], None]) -> None:
         """Clear the record of a lease that is being renewed; calls `done(None)` when that is applied here."""
@@ -83,6 +89,7 @@ class LeaseCheckpoints:
         self._proposals.propose("lease_checkpoint", request, done, only_as_leader=True)
 
     def _on_recorded(self, result: Result) -> None:
+        """Count a batch as finished. The lessor offers the leases of a failed one again after the next interval."""
         self._in_flight -= 1
         if isinstance(result, RequestError):
             log.warning("failed to checkpoint leases", extra={"error": result.text})

@@ -6,6 +6,10 @@
 
 A read is ended early only if it harms others: its client has stopped reading while other reads are queued or the
 database is pinned for it, or the pinned database grows towards its quota.
+
+A *plan* (`ResponsePlan`) lists the pieces of a response: encoded bytes, or rows that are loaded only when they are
+sent. It reads through a view of one revision. The database is *pinned* while that view holds an older state of the
+file, whose pages cannot be reused, so that later writes make the file grow.
 """
 
 from __future__ import annotations
@@ -88,9 +92,11 @@ class LongReads:
     def __init__(self, service: Service) -> None:
         budget_bytes = budgets_of(service.parts.config).clients
         self.allowance = Allowance(budget_bytes // 8)
+        """The bytes that all plans together may keep, encoded or for sorting."""
         self.server: RpcServer | None = None
         self._whole_bytes_max = min(WHOLE_BYTES_MAX, budget_bytes // 32)
         self.rows_max = self._rows_left = budget_bytes // 4 // ROW_BYTES
+        """The budget for the keys of all plans, and its unused part. It is a quarter of the client budget."""
         self._store = service.parts.store
         self._driver = service.driver
         self._loop = asyncio.get_running_loop()
@@ -112,7 +118,7 @@ class LongReads:
 
     def submit(self, call: Call, read: Read) -> None:
         """Respond to `call` later."""
-        call.release_if_small()
+        call.release_if_small()  # frees its place in the admission queue, because the response may take any time
         if call.closed:
             call.release()
         elif not self._start(call, read, may_plan=not self._queued):
@@ -216,6 +222,7 @@ class LongReads:
             return
         running.work = None
         plan = running.plan
+        # A small response whose rows are all encoded already is sent in one piece.
         is_whole = plan.size <= self.whole_bytes_max() and all(isinstance(piece, bytes) for piece in plan.pieces)
         if not is_whole:
             for sender in list(running.senders):
@@ -242,7 +249,7 @@ class LongReads:
         """Send as much of the next piece as the client takes; returns the cost in bytes."""
         del self._sending[sender]
         call, plan = sender.call, sender.running.plan
-        if call.pending_bytes:
+        if call.pending_bytes:  # the client has not read the last piece; `_on_drained` lists the sender again
             return _PIECE_COST_MIN
         sender.idle_s = 0.0
         data = plan.encode(plan.pieces[sender.piece])
@@ -252,6 +259,7 @@ class LongReads:
             sender.piece += 1
             sender.offset = 0
         if sender.piece == len(plan.pieces):
+            # The call's observers get only the summary, the response without its rows. Record what that lacks.
             call.omitted = (plan.size - len(plan.summary), plan.row_counts)
             self._remove(sender)
             call.end_pieces(plan.summary)
@@ -270,6 +278,7 @@ class LongReads:
         for running in [running for running in self._running if running.work is None]:
             pinned = running.plan.view.pinned
             fills_quota = pinned is not None and pinned.grown_bytes > self._driver.applier.quota.bytes_left
+            # It holds old pages, or a part of the budget for which other reads are queued.
             is_in_the_way = pinned is not None or bool(self._queued and self._charge(running.read))
             for sender in list(running.senders):
                 pending_bytes = sender.call.pending_bytes

@@ -1,8 +1,14 @@
 """Syncs of a log, inline or by the helper process, which is started on demand.
 
-no helper --needed--> starting --it has responded--> running
-          <--it ended before that: always inline    |
-                         ^--killed between two syncs---+
+A fast disk is synced *inline*, by the event loop's thread. For a slow one, the *helper* calls fdatasync while the event
+loop continues. The helper is a `Waiter`, whose file descriptor becomes readable when it has a response.
+
+    no helper   a slow disk needs one                        -> starting
+    starting    it gives its first response                  -> running
+    starting    it ends before that, or cannot be created    -> no helper, and all later syncs are inline
+    running     it is found dead between two syncs           -> starting, with a new process
+
+Syncs are inline until a helper is running. `fd` is always the file descriptor of the log's last segment.
 """
 
 from __future__ import annotations
@@ -31,11 +37,11 @@ class Syncer:
         self._make_waiter = make_waiter
         self._clock = clock
         self._cpu_wait_s = cpu_wait_s
-        self._cpu_waits: dict[int, float] = {}  # last known value by process
+        self._cpu_waits: dict[int, float] = {}  # by PID: the total time that it had waited for a CPU when last read
         self.choice: SyncChoice | None = None
         self.waiter: Waiter | None = None
         self.is_starting = False
-        # Called with the helper's fileno: True to watch it from now on, False to stop.
+        # Tells the event loop to poll the helper's file descriptor (True), or to stop polling it (False).
         self.watch: Callable[[int, bool], None] | None = None
 
     def watch_by(self, watch: Callable[[int, bool], None]) -> None:
@@ -54,6 +60,7 @@ class Syncer:
     def helper(self, fd: int) -> Waiter | None:
         """The helper for the next sync; None for an inline one. Starts a helper if needed."""
         choice = self.choice
+        # The disk has recently been fast.
         if choice is not None and not choice.by_helper:
             return None
         if self.waiter is None and choice is not None:
@@ -63,7 +70,7 @@ class Syncer:
         return None if self.is_starting else self.waiter
 
     def expect_rush(self, for_s: float, fd: int) -> None:
-        """Expect large writes to the disk, besides the log, for `for_s` seconds."""
+        """Use the helper for the next `for_s` seconds, because other large writes will slow the disk down."""
         if self.choice is not None:
             self.choice.expect(self._clock(), for_s)
             if self.waiter is None:
@@ -92,12 +99,15 @@ class Syncer:
         self.waiter = waiter
         self.is_starting = True
         waiter.use(fd)
-        waiter.nudge()
+        waiter.nudge()  # asks for an empty response, which shows that it has started
         if self.watch is not None:
             self.watch(waiter.fileno(), True)
 
     def started(self, path: str) -> None:
-        """Record that the helper has given its first response, or has ended."""
+        """Read the first response of a starting helper. If it has ended instead, sync inline from now on.
+
+        It blocks until the helper is readable. `path` only names the log in the error, which is discarded here.
+        """
         self.is_starting = False
         waiter = self.waiter
         assert waiter is not None
@@ -114,21 +124,23 @@ class Syncer:
         """Record the duration of a sync that has just ended."""
         if self.choice is None:
             return
-        if seconds > QUICK_S:
+        if seconds > QUICK_S:  # a quick sync needs no correction
             # Subtract the time in which the syncing process (0: this thread) waited for a CPU: that is not the disk's.
             pid = 0 if self.is_inline or self.waiter is None else self.waiter.pid
             waited = self._cpu_wait_s(pid)
             seconds -= waited - self._cpu_waits.get(pid, 0.0)
             self._cpu_waits[pid] = waited
             if seconds <= 0:
-                return  # most of that time was before this sync
+                return  # the waits since the last reading exceed this sync, so its duration is unknown
         self.choice.note(seconds, self._clock())
 
     @property
     def is_inline(self) -> bool:
+        """Whether the next sync is done by this thread."""
         return self.waiter is None or self.is_starting or (self.choice is not None and not self.choice.by_helper)
 
     def fileno(self) -> int:
+        """Return the helper's file descriptor; -1 without a helper."""
         return -1 if self.waiter is None else self.waiter.fileno()
 
     def close(self) -> None:

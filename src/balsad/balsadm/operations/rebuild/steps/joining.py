@@ -4,8 +4,8 @@
        ^                                                          |
        +---- removed, stopped, its new data moved aside ---- it fails
 
-PLACE has already moved their old data aside, and has left them *retired*: unable to start. A learner has no vote, so
-one that fails costs the cluster nothing. It is removed, because etcd allows only one, and the next member is tried.
+The step PLACE has already moved their old data aside, and has left them *retired*: unable to start. A learner has no
+vote, so one that fails costs the cluster nothing. It is removed, because etcd allows only one, and the next is tried.
 Each attempt reads the member list and the host first, so the step can be repeated from any point.
 
 If a member that has already joined is lost, no further one can be added. `VoterWatch` then ends the waits.
@@ -79,24 +79,28 @@ class LaterMembers:
         lost: list[HostUnreachable] = []
         # A learner that an interrupted run has left comes first: no other can be added beside it.
         for host in sorted(rebuild.plan.later_hosts, key=lambda host: self._find(host) is None):
-            runtime.refuse_overtaken()
+            runtime.refuse_overtaken()  # raises if the locks have lapsed, and another operation has run meanwhile
             try:
                 self._join(host)
                 self._record(replace(rebuild.plan, joined=tuple(dict.fromkeys([*rebuild.plan.joined, host.name]))))
             except LockedError:
                 raise
             except Problem as problem:
+                # No other member could be added either if a login is missing, or if the cluster has stopped serving.
                 if isinstance(problem, UserWanted) or not self._cluster.serving(self._cluster.client.endpoints):
                     raise
                 require_voters()  # the cause may be another member
                 reason = runtime.output.text.reason(problem.id, problem.facts)
                 runtime.output.add_note("rebuild.join-failed", member=host.name, reason=reason)
+                # A host that does not respond may be gone for good, and nothing can be read or changed there. One that
+                # only refuses the login is handled like any other failure.
                 if isinstance(problem, HostUnreachable) and problem.may_be_lost:
                     self._remove_learner(host)
                     lost.append(problem)
                 else:
                     self._report_and_withdraw(host, problem)
                 failed.append(host.name)
+            # Update balsadm's record of the cluster after each member, whether it has joined or not.
             record_new_cluster(runtime.session, runtime.output.text, self._cluster, rebuild.plan.written_cluster_id)
         if lost:
             raise lost[0]  # the runner says how to give up its host
@@ -109,10 +113,11 @@ class LaterMembers:
         listed, supervisor = self._find(host), supervisor_of(host)
         (first,) = self._rebuild.plan.founding_hosts
         if listed is not None and not listed.isLearner:
-            return  # COMPARE waits for it
+            return  # it is a voter already; the next step, COMPARE, waits for it to catch up
+        # Announce to the guards that this member is expected to be down.
         self._rebuild.runtime.claim.restarting(host.name, outage=True)
         with supervisor.unlimited_start():
-            # The learner of an interrupted run continues with its data.
+            # The learner of an interrupted run continues with its data, if the plan has recorded that same ID.
             if listed is not None and has_data(host) and self._rebuild.plan.added_ids.get(host.name) == listed.ID:
                 member_id = listed.ID
             else:
@@ -137,6 +142,8 @@ class LaterMembers:
 
         leader, archive = cluster.leader(), rebuild.journal.path(archive_name(host.name))
         assert leader.status is not None
+        # The empty data dir is written for the old cluster's major and minor version, and includes the rebuild's
+        # record.
         series = series_name(series_of(plan.former_version or leader.status.version))
         record = Path(rebuild.journal.path(RECORD_NAME)).read_bytes()
         write_empty_archive(archive, member_id, leader.cluster_id, series, record)
@@ -193,6 +200,10 @@ class _StartWatch:
         self._failures = 0
 
     def require_alive(self) -> None:
+        """Raise Problem if the member has exited at two polls in a row. The host is polled only every few seconds.
+
+        Once the member has run for longer than a crash would take, its peer port is tested, one time only.
+        """
         if time.monotonic() - self._polled_at < TIMING.quiet_s:
             return
         self._polled_at = time.monotonic()
@@ -214,6 +225,7 @@ class _StartWatch:
             if any(map(machine_of(first).can_connect, host.peer_urls)):
                 return
             time.sleep(TIMING.quiet_s)
+        # The result does not count for a pod, which scripts cannot use while its member runs.
         can_test = supervisor_of(first).is_data_reachable_while_running
         can_test = can_test and any(map(machine_of(first).can_connect, first.peer_urls))
         if can_test and all(url.startswith("http") for url in host.peer_urls):
@@ -225,11 +237,15 @@ _RESPONSE_S: Final = 15.0
 
 
 def voter_hosts(plan: ClusterPlan) -> list[MemberHost]:
+    """Return the hosts of the new cluster's voters: the founding member, and those that have joined."""
     return [*plan.founding_hosts, *map(plan.host_of, plan.joined)]
 
 
 def require_voters_present(hosts: Sequence[MemberHost]) -> None:
-    """Raises HostUnreachable, or OutdatedError if a member has lost its new data. Only another repair helps then."""
+    """Require that these voters still have their hosts and their new data. Only another repair helps otherwise.
+
+    Raises HostUnreachable, or OutdatedError for lost data. Pods are skipped: their files cannot be read while they run.
+    """
     hosts = [host for host in hosts if supervisor_of(host).is_data_reachable_while_running]
     with visiting(_RESPONSE_S, may_prompt=True):
         have_data = on_all(hosts, has_data)
