@@ -2,6 +2,9 @@
 
 They prove that the checkers find such bugs. Planting one replaces parts of a member until its next restart; the
 shipping code has no switch for it.
+
+Each public function plants one bug in a member that has just started, and its docstring describes the wrong behavior.
+`PLANTED_BUGS`, at the end, pairs each with a simulation in which it shows.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class PlantedBug:
-    """A bug, the plan of a run in which it shows, and a keyword of the violations that reveal it."""
+    """A bug, the plan of a run in which it shows, and keywords of the violations that reveal it."""
 
     plant: Plant
     plan: Plan
@@ -38,6 +41,7 @@ class PlantedBug:
 
 
 def _replace(owner: object, name: str, value: object) -> None:
+    """Overwrite an attribute or a method, which the type checker would reject in an assignment."""
     setattr(owner, name, value)
 
 
@@ -87,10 +91,10 @@ class _UnsafeCommitLog(RaftLog):
 
 
 def commit_old_term_by_counting(world: World, machine: Machine, member: Member) -> None:
-    """Raft paper 5.4.2, figure 8."""
+    """A leader commits an entry of an earlier term as soon as a quorum has it. See the Raft paper, 5.4.2, figure 8."""
     raft = member.driver.node.raft
     raft.log.__class__ = _UnsafeCommitLog
-    # One entry a message, so that there is a moment at which a quorum has the old ones only.
+    # Send one entry per message, so that a quorum has the old entries before it has any of the new term.
     raft.max_message_size = 0
 
 
@@ -131,6 +135,7 @@ class _ReadsByContext(ReadOnly):
 
     def reset(self) -> None:
         self._queue: list[tuple[bytes, PendingRead, set[int]]] = []
+        """The waiting reads, oldest first: the context, the read, and the nodes that have acknowledged that context."""
 
     def add(self, index: int, request: Message) -> None:
         context = request.entries[0].data
@@ -146,8 +151,10 @@ class _ReadsByContext(ReadOnly):
                 acks.add(node_id)
 
     def advance(self, config: Configuration) -> list[PendingRead]:
+        """Remove and return the reads up to the newest one that a quorum has acknowledged."""
         for at in range(len(self._queue), 0, -1):
             acks = self._queue[at - 1][2]
+            # With index 1 for each node that has acknowledged, and 0 for the others, a quorum makes the result 1.
             if joint_committed(config.incoming, config.outgoing, lambda node_id, acks=acks: int(node_id in acks)):  # type: ignore[misc]
                 confirmed = [read for _, read, _ in self._queue[:at]]
                 del self._queue[:at]
@@ -167,6 +174,7 @@ def ask_again_under_one_context(world: World, machine: Machine, member: Member) 
     send = read_index._send
 
     def send_again(current: Any, now: float) -> None:
+        """Replace `_send`. `current` is the pending quorum request, and has `contexts` if this is a retry."""
         if current.contexts:
             current.asked_at = now
             member.driver.node.read_index(next(iter(current.contexts)))
@@ -175,7 +183,7 @@ def ask_again_under_one_context(world: World, machine: Machine, member: Member) 
             send(current, now)
         for message in raft.messages:
             if message.type == MSG_READ_INDEX:
-                message.log_term = 0
+                message.log_term = 0  # this field carries the follower's term
 
     _replace(read_index, "_send", send_again)
 
@@ -184,6 +192,7 @@ def read_before_applied(world: World, machine: Machine, member: Member) -> None:
     """The read index is requested, but the read does not wait for it to be applied."""
     read_index = member.read_index
     on_applied = read_index.on_applied
+    # Claim that every index is applied.
     _replace(read_index, "on_applied", lambda index: on_applied(1 << 60))
 
 
@@ -208,6 +217,7 @@ def send_events_twice(world: World, machine: Machine, member: Member) -> None:
     def early(watcher: Watcher) -> None:
         was_behind = watcher in watcher.stream.unsynced
         make_synced(watcher)
+        # Step back only over a revision that the watcher has received. Revision 2 is the first with events.
         if was_behind and watcher.min_revision > max(2, watcher.start_revision):
             watcher.min_revision -= 1
             hub.synced.remove(watcher)
@@ -219,7 +229,7 @@ def send_events_twice(world: World, machine: Machine, member: Member) -> None:
 def split_revisions(world: World, machine: Machine, member: Member) -> None:
     """The events of one revision are sent one by one."""
     hub = member.store.watchers
-    hub.events_at_once = 1 << 30
+    hub.events_at_once = 1 << 30  # no revision counts as large, which would send it in slices
     notify = hub.notify
 
     def one_by_one(events: list[Any], revision: int) -> None:
@@ -236,6 +246,8 @@ def renew_by_believed_leadership(world: World, machine: Machine, member: Member)
     """A member renews leases as long as it has not processed the loss of its leadership, and its timers run."""
     driver, monotonic = member.driver, member.env.clock.monotonic
     is_certain = driver.leadership.is_certain
+    # `ticks` has the times of a 0.1 s timer. The member's timers count as running if the last 20 ticks, normally 2 s,
+    # took less than 2.5 s. After a longer stall, the correct check applies.
     ticks = [monotonic()] * 20
     member.timers.every("planted bug", 0.1, lambda: ticks.append(monotonic()))
     _replace(
@@ -257,7 +269,7 @@ def expire_leases_early(world: World, machine: Machine, member: Member) -> None:
 def revoke_key_by_key(world: World, machine: Machine, member: Member) -> None:
     """The keys of a lease are deleted one at a time."""
     applier, store = member.applier, member.store
-    applier.long_writes.keys_min = 1 << 60
+    applier.long_writes.keys_min = 1 << 60  # no revocation is applied in slices, which would bypass `_revoke`
 
     def revoke(request: Any, who: Any) -> bytes:
         for key in member.lessor.revoke(request.ID):
@@ -308,6 +320,7 @@ def apply_differently(world: World, machine: Machine, member: Member) -> None:
     apply = applier.apply
 
     def forgetful(entries: list[Entry], waiting: dict[int, Pending]) -> None:
+        # Empty every 40th normal entry (type 0). An entry without a `context` was not proposed by this process.
         if machine.name == "m2" and any(entry.index % 40 == 0 and entry.context is None for entry in entries):
             for entry in entries:
                 if entry.index % 40 == 0 and entry.type == 0:
@@ -318,7 +331,8 @@ def apply_differently(world: World, machine: Machine, member: Member) -> None:
 
 
 def change_members_twice(world: World, machine: Machine, member: Member) -> None:
-    """After a restart, the first change of members adds all earlier ones once more."""
+    """After a restart, the first change of members repeats all earlier additions of members."""
+    # The list is stored on the machine, so that it survives the restart.
     added: list[ConfChange | ConfChangeV2] = machine.__dict__.setdefault("planted_changes", [])
     again = list(added)
     apply = member.applier.apply_conf_change
@@ -345,6 +359,7 @@ class _Proxy:
         return getattr(self._behind, name)
 
 
+# The plans that several bugs share. The strings in `faults` name the faults that the simulator injects.
 _RESTARTS: Final = ("power", "kill", "midst", "stop")
 _ALONE: Final = Plan(members=1, seconds=20.0, faults=_RESTARTS, fault_every_s=1.5)
 _THREE: Final = Plan(members=3, seconds=30.0, fault_every_s=1.5, keys=1, clients=8)

@@ -3,7 +3,10 @@
 That is the state after a restore on this host alone, and after a loss of its data. Its endpoints are added, so that
 commands see the cluster that the other hosts see. It is looked for at the hosts in `initial-cluster`, and then at those
 that connect to the peer port: under kubeadm, that setting may name only the member itself.
-A caller that does not respond is passed on to the survey, which visits its host or names it.
+Such a host is a *caller*. One that does not respond to clients is passed on to the survey, which visits or names it.
+
+`connection.detected` describes this machine's member, if the cluster was found through it. The first endpoint is then
+that member's own. A *report* is a server's response with its IDs, its revision and its member list.
 """
 
 from __future__ import annotations
@@ -24,13 +27,20 @@ from balsad.ctl.console import Console
 
 
 def with_abandoned_cluster(connection: Connection, console: Console) -> Connection:
+    """Return the connection with the servers that still list this machine's member, if there are any.
+
+    They are always recorded in `detected`. They also become the first endpoints if their cluster is the real one.
+    """
     detected = connection.detected
     if detected is None or len(detected.stored_members) > 1:
         return connection
-    own_url, *others = connection.endpoints
-    known = [*detected.initial_endpoints, *_on_other_hosts(others, own_url)]
-    own, reports, _ = _ask(connection, detected, console, known)
-    if not reports:  # No known address has led to another member, so try the hosts that connect to the peer port.
+    own_url, *other_endpoints = connection.endpoints
+    # 1. Ask the hosts in `initial-cluster`, and the other endpoints.
+    known = [*detected.initial_endpoints, *_on_other_hosts(other_endpoints, own_url)]
+    own_report, reports, _ = _ask(connection, detected, console, known)
+
+    # 2. If no known address has led to another member, ask the callers.
+    if not reports:
         is_one_of_several = bool(detected.load_balancer)  # a control plane behind a shared endpoint
         callers = find_callers(
             detected.peer_urls,
@@ -38,24 +48,30 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
             expects_peers=is_one_of_several,
             may_be_restarting=is_one_of_several and not detected.has_data,
         )
+        # Assume that they serve at this member's client port. The port 0 only gives each host the form HOST:PORT.
         urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
-        own, reports, responding = _ask(connection, detected, console, urls)
+        own_report, reports, responding = _ask(connection, detected, console, urls)
         if not reports and (silent := [host for host in callers if host not in responding]):
+            # A silent caller with an open peer port is probably an etcd. The rest may be monitoring systems.
             servers = find_open_peer_urls(silent, detected.peer_urls[0])
             rest = tuple(host for host in silent if host not in servers)
             detected = replace(detected, silent_callers=tuple(servers.values()), other_callers=rest)
 
-    # A rebuild and the search for second clusters ask at these, whichever cluster is selected.
+    # 3. Record the servers that were found, and the members that they list, in `initial_endpoints`. A rebuild and the
+    # search for second clusters ask at those, whichever cluster is selected.
     listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
     found = _on_other_hosts([*(report.endpoint for report in reports), *listed], own_url)
-    to_ask = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in others)
+    to_ask = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in other_endpoints)
+    # `load_balancer` is set only for a member that knows no other member.
     load_balancer = "" if reports else detected.load_balancer
     connection = replace(connection, detected=replace(detected, initial_endpoints=to_ask, load_balancer=load_balancer))
-    if not any(_prevails(report, own, detected) for report in reports):
+    # 4. Switch to the other cluster if it is the real one.
+    if not any(_prevails(report, own_report, detected) for report in reports):
         return connection
-    # The first member of a cluster gets the same IDs when it starts empty, so the order of the endpoints must decide.
-    has_same_id = own is not None and any(own.id.cluster_id == report.id.cluster_id for report in reports)
-    endpoints = [*found, *(others if has_same_id else connection.endpoints)]
+    # The first member of a cluster gets the same IDs when it starts empty. IDs then cannot tell the two clusters apart,
+    # so this member's own endpoint is left out.
+    has_same_id = own_report is not None and any(own_report.id.cluster_id == report.id.cluster_id for report in reports)
+    endpoints = [*found, *(other_endpoints if has_same_id else connection.endpoints)]
     return replace(connection, endpoints=tuple(dict.fromkeys(endpoints)))
 
 
@@ -91,7 +107,11 @@ def _ask(
 
 
 def _prevails(other: ServerReport, own: ServerReport | None, detected: Detected) -> bool:
-    """Whether the other server's cluster is the real one. It may also be what a rebuild here has left behind."""
+    """Whether the other server's cluster is the real one, and not what a rebuild on this machine has left behind.
+
+    It is if it has a leader and another cluster ID, or if it has a higher revision than a member here that is down or
+    may have started empty. `own` is None if this machine's member does not respond.
+    """
     if own is None:
         return other.revision > (detected.stored_revision or 0)
     if other.leader_id and identify(own.id, other.id) is Occupant.OTHER_CLUSTER:

@@ -1,4 +1,9 @@
-"""`Presence`: publishes the record of one guard in one target, and keeps the local list of members current."""
+"""`Presence`: publishes the record of one guard in one target, and keeps the local list of members current.
+
+A *target* is a directory or bucket for backups. Each guard writes a small record there with its host, role and last
+error, so that other machines can see which guards run. The *archiver* is the part of the guard that stores the
+cluster's changes; one guard's is ACTIVE, and the others are on STANDBY.
+"""
 
 from __future__ import annotations
 
@@ -25,15 +30,23 @@ from balsad.balsadm.texts.message import statement_of
 
 
 class Presence:
-    """For one thread. No method raises: a failing target or cluster is reported by the archiver."""
+    """Call `update` regularly and `leave` at the end, from one thread.
+
+    No method raises: a failing target or cluster is reported by the archiver.
+    """
 
     def __init__(self, context: Context, interval_s: float) -> None:
         self._context, self._interval_s = context, interval_s
         self._published: GuardRecord | None = None
+        """The last record that was written successfully."""
         self._state: object = None
+        """The inputs of the last attempt to publish. A change of them is published at once."""
         self._due_s = self._members_due_s = 0.0
+        """The monotonic times at which the record and the list of members are next refreshed."""
         self._ids: dict[str, str] = {}
+        """By target URL: the ID of this guard's record."""
         self._writers: dict[str, tuple[RecordWriter, GenerationReader]] = {}
+        """By target URL: the writer of the record, and the reader of the policy's version number (*generation*)."""
 
     def update(self, role: Role, error: Problem | None, displaced: int) -> None:
         """Publish the record if it is due or has changed.
@@ -44,12 +57,14 @@ class Presence:
         state = (role, error and error.id, displaced, self._context.session.connection.cluster)
         if state != self._state or now_s >= self._due_s:
             self._state, self._due_s = state, now_s + self._interval_s
+            # A guard that is still starting publishes no first record. It only updates an existing one.
             if role is not Role.STARTING or self._published is not None:
-                last = self._published
+                published_before = self._published
                 self._publish(role, error, displaced)
-                if self._published is last:
+                if self._published is published_before:
                     # Nothing was written. Retry soon, so that after an outage the others do not take it for lost.
                     self._due_s = now_s + self._interval_s / 6
+        # A guard with a second target has a `Presence` for that too (`selects_copy`). Only the first one probes.
         if now_s >= self._members_due_s and role in (Role.ACTIVE, Role.STANDBY) and not self._context.selects_copy:
             self._members_due_s = now_s + self._interval_s / 2
             with closing(self._context.separate().session) as session, suppress(*FAILURES):
@@ -59,11 +74,13 @@ class Presence:
     def leave(self) -> None:
         """Publish that this process ends. Only a guard on a host is expected back: a pod returns under another name."""
         if self._published is not None:
+            # STOPPED keeps the record, for a guard that will return. REMOVED withdraws it.
             is_service = self._context.name == "guard" and "KUBERNETES_SERVICE_HOST" not in os.environ
             self._publish(Role.STOPPED if is_service else Role.REMOVED, None, 0)
 
     def _publish(self, role: Role, error: Problem | None, displaced: int) -> None:
-        context = self._context.separate()
+        """Write the record with this role and error, or withdraw it for REMOVED. A failure is ignored."""
+        context = self._context.separate()  # with a session of its own, because other threads use the shared one
         with closing(context.session), suppress(*FAILURES):
             cluster = context.session.connection.name
             if not cluster or not context.has_target:
@@ -85,7 +102,9 @@ class Presence:
             self._published = record
 
     def _record(self, context: Context, target: Target) -> GuardRecord:
+        """Build the record from the present settings. The caller sets its role and error."""
         settings, host, now = context.backups, socket.gethostname(), time.time()
+        # `runner` is the name of this machine's archiver, and `installed` the time since which it has existed.
         runner, installed = read_runner(changes_directory(settings, Archive(target)))
         return GuardRecord(
             id=hashlib.sha256(f"{host}\0{runner}\0{context.name}".encode()).hexdigest()[:16],
@@ -95,6 +114,7 @@ class Presence:
             interval_s=self._interval_s,
             installed=installed,
             cluster_id=context.session.recorded_id,
+            # These are the settings of the backup policy that all hosts must share.
             settings=agreed_settings(own_table(settings)),
             can_test_restores=can_test_restores(settings),
         )

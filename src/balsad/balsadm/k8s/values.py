@@ -1,7 +1,16 @@
-"""Decoding of objects to the form of `kubectl get -o json`.
+"""Decodes the Kubernetes objects that etcd stores to the form of `kubectl get -o json`.
 
-Which fields are shown follows Go's rules for JSON: one that may be left out is when it is empty, all others are there
-even if nothing was written for them. fields.py defines the notation of a field's `shape` and `left`.
+A protobuf value is decoded with the table in fields.py, which lists the fields of each message type. A field's `shape`
+is its type:
+
+    s b i d y    string, bool, integer, double, bytes
+    m12          the message type with index 12 in the table
+    *X [X {X     a pointer to X, a list of X, a map from strings to X
+    wX           a list of X that is wrapped in a message of its own, as field 1
+    !NAME        a type with its own JSON form, such as !time: see `_special_type`
+
+Which fields are shown follows Go's rules for JSON. A field's `left` says when it is left out: "empty" for `omitempty`,
+"zero" for `omitzero`, and "" for never. The other fields are shown even if the value does not have them.
 """
 
 from __future__ import annotations
@@ -68,6 +77,7 @@ def decode_metadata(value: bytes) -> dict[str, Any]:
     field = next(field for field in table().message(table().kinds["v1 Namespace"]) if field.name == "metadata")
     try:
         raws = [_bytes(raw) for number, raw in fields(stored.body, 0, len(stored.body)) if number == field.number]
+        # The shape is "m" and the index of the type. The metadata is at depth 1.
         return _message(b"".join(raws), int(field.shape[1:]), 1, without=_MANAGED)
     except (WireError, UnicodeDecodeError, OverflowError, struct.error) as error:
         raise UnreadableValueError(str(error)) from error
@@ -110,18 +120,20 @@ def _is_left_out(field: Field, value: Any, raw_fields: dict[int, list[Raw]]) -> 
 
 
 def _value(shape: str, raws: list[Raw], depth: int) -> Any:
-    """The value of a field, from its occurrences `raws`."""
+    """Decode a field of this shape from its occurrences `raws`. An absent field gets its zero value in Go."""
     kind, inner = shape[0], shape[1:]
     if kind == "*":
         return _value(inner, raws, depth) if raws else None
     if kind == "[":
         return [_value(inner, [raw], depth) for raw in _unpacked(inner, raws)] or None
     if kind == "{":
+        # Each occurrence is an entry, with its key in field 1 and its value in field 2.
         pairs = [dict(fields(_bytes(raw), 0, len(_bytes(raw)))) for raw in raws]
         return {_text(pair.get(1, b"")): _value(inner, [pair[2]] if 2 in pair else [], depth) for pair in pairs} or None
     if kind == "w":
         items = [item for raw in raws for number, item in fields(_bytes(raw), 0, len(_bytes(raw))) if number == 1]
         return [_value(inner, [item], depth) for item in items] if raws else None
+    # In protobuf, the last occurrence of a scalar wins, and the occurrences of a message are merged.
     last = raws[-1] if raws else None
     if kind == "m":
         return _message(b"".join(map(_bytes, raws)), int(inner), depth + 1)
@@ -167,7 +179,12 @@ def _text(raw: Raw) -> str:
 
 
 def _special_type(shape: str, data: bytes, depth: int) -> Any:
-    """The JSON of types that have a special form."""
+    """Decode a type with its own JSON form. `shape` is its name; for the schema types, an index in the table follows.
+
+    The numbers are the protobuf fields of Kubernetes' types. A time has seconds (1) and nanoseconds (2). An
+    int-or-string has its type (1: nonzero for a string), the integer (2) and the string (3). A quantity, raw JSON and a
+    duration have only field 1.
+    """
     name, _, at = shape.partition(" ")
     raw_fields = dict(fields(data, 0, len(data)))
     if name in ("time", "microtime"):
@@ -194,6 +211,7 @@ def _special_type(shape: str, data: bytes, depth: int) -> Any:
 
 
 def _time(raw_fields: dict[int, Raw], precision: str) -> str | None:
+    """Format a time as RFC 3339 in UTC; None for the zero time. `precision` is a `timespec` of `isoformat`."""
     seconds, nanoseconds = raw_fields.get(1, 0), raw_fields.get(2, 0)
     if not isinstance(seconds, int) or not isinstance(nanoseconds, int):
         raise WireError("a time is written as text")

@@ -1,4 +1,8 @@
-"""A visitor: a client with their permissions, and session state such as changes that await confirmation."""
+"""The state that the web UI keeps for one visitor: an etcd client with their permissions, and their pending changes.
+
+A change takes two requests. The first makes a `Preview`, which `Plans` keeps under a random ID. The second confirms
+that ID, which writes exactly what was shown.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.operations.old_keys import OldKeys
 
 REMOTE_RATE: Final = ReadRate(100_000)
-"""8 MB at a time, and half a second to read them."""
+"""The default limit on how fast keys are listed: about 8 MB at a time, and half a second to read them."""
 # A number with separators between its groups of three digits.
 _GROUPED: Final = re.compile(r"\d{1,3}(?:[\s,.'_]\d{3})+")
 _REVISION_DIGITS_MAX: Final = 18
@@ -37,24 +41,24 @@ LOGIN_CHECK_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """A plan for a key, or for all below a prefix: old keys, or a value that was typed; None if that is unchanged.
-
-    `to` is the revision whose values are restored, 0 where a value was typed. `present` has the values that would be
-    replaced, up to a size limit: for the differences.
-    """
+    """A planned change of the key `name` or, with `is_prefix`, of all keys below it."""
 
     plan: OldKeys | KeyWrite | None
+    """`OldKeys` restores old values, and `KeyWrite` writes a typed value. None if the typed value is unchanged."""
     name: bytes
     is_prefix: bool
     to: int = 0
+    """The revision whose values are restored; 0 if a value was typed."""
     notes: Sequence[Note] = ()
     findings: Sequence[Finding] = ()
     present: Mapping[bytes, bytes] = field(default_factory=dict)
+    """The values that would be replaced, up to a size limit. The page shows how the new ones differ."""
     sources: Sequence[OpenedState] = ()
     """The states that the plan was made from."""
     url: str = ""
-    """Of the page that makes this plan again."""
+    """The URL of the page that makes this plan again."""
     undoes_deletion: bool = False
+    """Whether the plan only brings deleted keys back."""
 
 
 class Plans:
@@ -84,6 +88,7 @@ class Plans:
         self._results[plan_id] = result
 
     def result(self, plan_id: str) -> asyncio.Future[Page] | None:
+        """Return the task that writes a confirmed plan, so that a repeated confirmation gets the same page."""
         return self._results.get(plan_id)
 
 
@@ -101,17 +106,25 @@ class Visitor:
         self.feeds = Feeds(client)
         self.plans = Plans()
         self.check_write_target: Callable[[], None] | None = None
-        """Blocks, and raises Problem unless the client leads to one cluster. None in a member."""
+        """A blocking check before a write: it raises Problem unless all endpoints lead to one cluster. It is None in
+        the UI that a member serves itself.
+        """
         self.read_quota: Callable[[MemberStatus], int | None] = _reported_quota
-        """Blocks, and returns a member's quota: 0 without a limit, None if it is unknown."""
+        """A blocking function that returns a member's quota: 0 without a limit, None if it is unknown."""
         self.seen: tuple[MemberStatus, ...] = ()
-        """The members as last seen, and the local time of that observation."""
+        """The members as last seen, which the overview shows during an outage. `seen_at` is the time of that."""
         self.seen_at = ""
         self._times_s: dict[int, float | None] = {}
-        """Of the live revisions that were chosen by a time. The links of a page have only the revision."""
+        """By revision: the time by which the visitor chose it. A page's links have only the revision, so the next page
+        looks its time up here.
+        """
 
     async def open(self, when: str, about: bytes, source: DataSource | None) -> OpenedState:
-        """The state at a time, written as for `--at`; empty for the present. Raises Problem, RequestError."""
+        """Open the keys at `when`: a revision, a time as for `--at`, or empty for now. Raises Problem, RequestError.
+
+        `about` is a key that will be read. `source` gives access to the backups, which translate times and have
+        compacted revisions. Without it, only the cluster's own revisions can be opened.
+        """
         when = typed_time(when)
         if not when or when == "now" or when.isdecimal():
             if len(when) > _REVISION_DIGITS_MAX:
@@ -159,6 +172,6 @@ def _reported_quota(member: MemberStatus) -> int | None:
 
 
 def typed_time(text: str) -> str:
-    """A typed time; a revision copied from a page may have thin spaces."""
+    """Clean up a typed time or revision: a revision copied from a page may have separators between its digits."""
     text = text.strip()
     return re.sub(r"\D", "", text) if _GROUPED.fullmatch(text) else text

@@ -9,7 +9,10 @@ block's bytes to its Headers. The usual unary request is a known block, then the
 message in one DATA frame: it is served without an object of its own.
 
 A connection is "stateless" once its client uses no header table. A "timed" block is one with a grpc-timeout, which is
-cached without that value. The attributes are defined in `http2_base`.
+cached without that value. `fast_lane` allows lookups in the cache: the connection is stateless, accepts new streams,
+and is not within a header block. A "nuisance" is a frame that serves no request; too many end the connection.
+The *intake* limits the memory of received requests. When that is scarce (`is_tight`), it shrinks the streams' windows
+(`is_narrow`). `paused` means that the socket is full. The attributes are defined in `http2_base`.
 
 Source: RFC 9113; limits and messages as in grpc-go http2_server.go.
 """
@@ -106,6 +109,7 @@ class Http2Connection(Http2Control):
             return
         finally:
             self.in_batch = False
+        # Slow down a client that adds incomplete or delayed requests. In-process calls were admitted already.
         if intake.is_tight and self.state == OPEN and not self.is_loopback:
             if not self.is_narrow and (self.partial_bytes or intake.delayed_bytes > delayed_before):
                 self.narrow_windows()
@@ -113,7 +117,7 @@ class Http2Connection(Http2Control):
         if self.queued_bytes:
             # Data waits for a window, which the client enlarges only after an acknowledgement.
             self.send_delayed_ack()
-        if self.waiting:
+        if self.waiting:  # streams with unsent data
             self._pump_waiting()
         self.flush()
         if self.paused and self.state != CLOSED and self._has_whole_frame():
@@ -154,7 +158,7 @@ class Http2Connection(Http2Control):
         # Bytes of fast requests, subtracted from the connection's window at the end.
         received = 0
         started = server.stopwatch()
-        frames_until_check = self.stride
+        frames_until_check = self.stride  # the clock is read only once in this many frames
         while end - pos >= 9:
             if self.paused or len(out) > OUT_PIECES_MAX or self.queued_bytes > QUEUED_IN_READ_MAX:
                 self.flush()
@@ -175,19 +179,21 @@ class Http2Connection(Http2Control):
                     raise Http2Error(frames.FRAME_SIZE_ERROR, "frame too large")
                 break
             kind = word & 0xFF
+            # A client with many unread responses (`is_backlogged`) takes the slow path, which defers its calls.
             if kind == HEADERS and flags == FLAG_END_HEADERS and self.fast_lane and not self.is_backlogged:
                 block = data[start:stop]
                 headers: Headers | None = cache.get(block)
-                is_timed = headers is None
+                is_timed = headers is None  # on a miss, the block may be cached without its timeout
                 if is_timed:
                     headers = self._find_timed(block)
                 if headers is not None and self.last_stream_id < stream_id <= STREAM_ID_MAX and stream_id & 1:
                     method = headers.unary
+                    # Look ahead at the next frame's head and its message's head: 9 + 5 bytes.
                     if method is not None and end - stop >= 14:
                         data_word, data_flags, data_id, compressed, length = unpack_message_head(data, stop)
                         message_stop = stop + 14 + length
                         if (
-                            data_word == (length + 5) << 8
+                            data_word == (length + 5) << 8  # DATA is type 0, and holds exactly one message
                             and data_flags == FLAG_END_STREAM
                             and data_id == stream_id
                             and not compressed
@@ -225,7 +231,7 @@ class Http2Connection(Http2Control):
                             method.fast_responded += 1
                             method.bytes_in += length
                             method.bytes_out += size - 5
-                            if method.calls_to_skip:
+                            if method.calls_to_skip:  # only a sample of the calls is reported
                                 method.calls_to_skip -= 1
                             elif method.on_sample is not None:
                                 method.on_sample(self, headers, message, length + size - 5, self.last_read_at)
@@ -244,9 +250,9 @@ class Http2Connection(Http2Control):
                     type(stream) is Call
                     and not stream.begun
                     and stream.headers.unary is not None
-                    and stream.chunks is None
-                    and not data[start]
-                    and unpack_u32(data, start + 1)[0] == stop - start - 5
+                    and stream.chunks is None  # no part of the message has arrived before
+                    and not data[start]  # not compressed
+                    and unpack_u32(data, start + 1)[0] == stop - start - 5  # the message fills the frame
                     and stop - start <= FRAME_SIZE_MAX
                 ):
                     received += stop - start
@@ -263,9 +269,10 @@ class Http2Connection(Http2Control):
                 return
         if received:
             self._count_received(received)
-            self.reset_ping_strikes = True
+            self.reset_ping_strikes = True  # as in grpc-go, a response forgives pings that came too early
         if pos < end:
             self.buffered = data[pos:] if pos else data
+        # After a long read, let other connections run before this one is read again.
         if pos and not self.is_waiting and self.state != CLOSED and server.stopwatch() - started > READ_S_MAX:
             self._yield_to_loop()
 
@@ -364,7 +371,7 @@ class Http2Connection(Http2Control):
     def _on_block(self, stream_id: int, block: bytes) -> None:
         """Handle a complete header block: get its Headers from the cache or by decoding, and open its stream."""
         server = self.server
-        timeout_s = -1.0
+        timeout_s = -1.0  # no deadline
         headers: Headers | None = None
         header_bytes = 0
         if not self.is_stateless and block[:1] == TABLE_OF_NOTHING and block[1:2] not in TABLE_SIZES:
@@ -461,6 +468,7 @@ class Http2Connection(Http2Control):
             self._arm_deadline(call, timeout_s)
         method = headers.method
         assert method is not None
+        # A streaming method gets its handler now. A unary one begins when its message has arrived.
         if method.factory is not None:
             method.calls += 1
             call.begun = True
@@ -474,6 +482,7 @@ class Http2Connection(Http2Control):
             call.on_half_close()
 
     def _open_exchange(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
+        """Begin a plain HTTP request, or respond with the router's refusal."""
         exchange = Http2Exchange(self, stream_id, headers)
         self.streams[stream_id] = exchange
         if headers.refusal_code:
@@ -495,7 +504,7 @@ class Http2Connection(Http2Control):
         pos = find_timeout(block)
         if pos < 0 or pos >= len(block):
             return None
-        stop = pos + 1 + (block[pos] & 127)
+        stop = pos + 1 + (block[pos] & 127)  # the value's length byte; its top bit is the Huffman flag
         headers = self.server.timed_header_cache.get(block[:pos] + block[stop:])
         if headers is None or stop > len(block):
             return None

@@ -43,13 +43,13 @@ Fast = Callable[["Headers", str | None, bytes], Any]
 
 
 class Method:
-    """A method with its counters, which only grow.
+    """A gRPC method with its handlers, and counters that only grow.
 
-    A unary call changes as few of them as possible: its messages follow from
-    the calls, and a call handled by `fast` only counts in `fast_responded`.
+    A unary method has a `handler`. It may also have `fast`, which is tried first and can respond without a `Call`
+    object (see `RpcServer.unary`). A streaming method has a `factory` instead, which makes the handler of each stream.
 
-    A unary method has a `handler`, and optionally `fast` (see `RpcServer.unary`). A streaming method has a `factory`
-    instead, which makes the handler of each stream.
+    For speed, a unary call updates few counters. `received` and `sent` derive its messages from the number of calls,
+    and a call to which `fast` has responded counts in `fast_responded` instead of `calls` and `ok`.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class Method:
         self.factory = factory
         self.small_lane: Lane | None = None
         self.large_lane: Lane | None = None
-        """Where its unary calls are charged; set by the server."""
+        """The admission queues whose memory its small and large unary calls are charged to. The server sets them."""
         self.classify: Callable[[bytes], str] | None = None
         """Names the kind of a small request that may pass the queues of an overload; empty for any other request.
 
@@ -81,7 +81,7 @@ class Method:
         self.bytes_in = 0
         self.bytes_out = 0
         self.ok = 0
-        self.failed: dict[int, int] = {}
+        self.failed: dict[int, int] = {}  # the number of calls, by status code
         self.code_when_gone = CODE_CANCELED
         """The status code that counts for a call whose client cancelled it or disconnected."""
         self.observe: Callable[[float, bool], None] | None = None
@@ -91,7 +91,7 @@ class Method:
         self.on_sample: Callable[[Http2Base, Headers, bytes, int, float], None] | None = None
         """Gets a sample of the finished calls: the request, the bytes in both directions, and when it was read."""
         self.calls_to_skip = 0
-        """Until the next sample. Calls of ALWAYS_SAMPLED_BYTES or more are never skipped."""
+        """The number of calls before the next sample. Calls of ALWAYS_SAMPLED_BYTES or more are never skipped."""
 
     @property
     def is_stream(self) -> bool:
@@ -156,9 +156,10 @@ class Method:
             self.factory = timed_factory
 
     def notify_ends(self, on_end: Callable[[Call, int, str, bytes], None]) -> None:
-        """Add `on_end` as a listener for the end of tracked calls: those with `Call.asked` set.
+        """Add `on_end` as a listener for the end of tracked calls.
 
-        Unlike `note_ends`, this does not itself track any call.
+        A call is *tracked* if some code has stored its request in `Call.asked`. This method tracks no call itself, so
+        the listener gets only those that others select.
         """
         before = self.on_end
         if before is None:
@@ -172,9 +173,10 @@ class Method:
         self.on_end = both
 
     def note_ends(self, on_end: Callable[[Call, int, str, bytes], None], *, with_fast: bool = False) -> None:
-        """Call `on_end` at the end of each call from now on; the request is in `Call.asked`.
+        """Add `on_end` as a listener, and track every call from now on, by storing its request in `Call.asked`.
 
-        Calls that `fast` handles have no Call and are left out; `with_fast` switches `fast` off, so that none are.
+        A request to which `fast` responds has no Call, so the listener misses it. `with_fast` means "report those
+        requests too". That is achieved by removing `fast`, so that every request reaches `handler`.
         """
         self.notify_ends(on_end)
         handler, factory = self.handler, self.factory
@@ -206,7 +208,10 @@ class Headers:
         self.path = path
         self.authority = authority
         self.metadata = metadata
+        """The gRPC metadata: the first value of each field that the application may read, with binary values decoded.
+        """
         self.fields = fields
+        """All header fields as they were received."""
         self.memo: Any = None
         """For the application: what it has computed from these headers."""
         self.user: Any = None
@@ -214,9 +219,10 @@ class Headers:
         """For the application, like `memo`: the user of the token, and until when it is cached."""
         self.method: Method | None = None
         self.unary: Method | None = None
-        """The method, if it is unary and the headers have nothing unusual."""
+        """`method`, if it is unary and its response needs only the default headers. It enables the fast path."""
+        # The encoded header block that begins a response.
         self.response_block = RESPONSE_BLOCK
-        # The first header block of a response with only trailers.
+        # The same for a response that has no message, and so consists only of trailers.
         self.trailers_block = RESPONSE_BLOCK
         # A refusal before any handler; code 0 means none. For HTTP requests it is the HTTP status.
         self.refusal_code = 0
@@ -239,14 +245,14 @@ class Router:
         self.services.add(method.service)
 
     def route(self, fields: list[Field], serves_http: bool, serves_grpc: bool = True) -> tuple[Headers, bytes]:
-        """The headers and the raw grpc-timeout (empty: none).
+        """Return the headers, with their method or their refusal, and the raw grpc-timeout (empty: none).
 
         `serves_http`: whether requests other than gRPC go to the HTTP handler, as
         over TLS. Without `serves_grpc` all requests go there.
         Source: grpc-go decodeHeader, operateHeaders, handleStream.
         """
         path = authority = http_method = content_type = timeout = encoding = b""
-        subtype: bytes | None = None
+        subtype: bytes | None = None  # as in application/grpc+proto; None unless the content type is gRPC
         metadata: dict[bytes, bytes] = {}
         for name, value in fields:
             if name == b":path":
@@ -330,13 +336,17 @@ def _quoted(value: bytes) -> str:
 
 
 def _refuse_by_http(headers: Headers, status: int, text: str) -> None:
+    """Set a refusal that is sent as a plain HTTP response."""
     headers.is_http = True
     headers.refusal_code = status
     headers.refusal_text = text
 
 
 def _refuse_early(headers: Headers, serves_http: bool, status: int, code: int, text: str, subtype: bytes = b"") -> None:
-    """Set a refusal. With HTTP the text is the body, as from Go's net/http; otherwise it is gRPC's message."""
+    """Set the refusal of a request that is not valid gRPC. `status` is the HTTP status, and `code` the gRPC code.
+
+    With `serves_http`, the text is the body, as from Go's net/http. Otherwise it is the message of the gRPC status.
+    """
     if serves_http:
         _refuse_by_http(headers, status, text)
         return
@@ -352,16 +362,17 @@ def are_valid(fields: list[Field]) -> bool:
     Source: golang.org/x/net http2 readMetaFrame, checkPseudos.
     """
     seen: set[bytes] = set()
-    regular = False
+    has_regular_field = False
     for name, value in fields:
         if _BAD_VALUE.search(value):
             return False
         if name[:1] == b":":
-            if regular or name not in _PSEUDO or name in seen:
+            # Pseudo-headers must come first, be known, and occur once.
+            if has_regular_field or name not in _PSEUDO or name in seen:
                 return False
             seen.add(name)
         elif _NAME.fullmatch(name) is None:
             return False
         else:
-            regular = True
+            has_regular_field = True
     return True

@@ -9,6 +9,10 @@ time. A backup is *continuous* if it was proved to continue the data that its ti
 
 An *archiver* is the process that stores segments. After each one it writes a *high-water mark* with the last revision,
 which reveals a segment that is lost later. A *legacy* backup is one whose manifest names no timeline.
+
+A *chain* is what a restore reads: a full backup, its *base*, and the segments after it. A backup's *manifest* is the
+file that describes it. Backups have *sequence numbers* within their timeline, which order them independently of clocks.
+A backup is *usable* if a restore may choose it without being given its name.
 """
 
 from __future__ import annotations
@@ -40,7 +44,7 @@ class BackupEntry:
     auth_revision: int
     name: str
     recorded: Observation | None = None
-    """The contents of the file. They are read only if the manifest is lost."""
+    """The observation in this record's file. It is read only if the manifest is lost."""
 
     @property
     def observation(self) -> Observation:
@@ -71,14 +75,17 @@ class StoredTimeline:
     mark: int = 0
     """The high-water mark of its segment directory; 0 if there is none."""
     entries: tuple[BackupEntry, ...] = ()
+    """Its own records of the full backups that were made."""
     changes_entry: int = 0
-    """The next backup's sequence number when an archiver last began to store segments; 0 if none is recorded."""
+    """Records that segments were stored: the sequence number that the next backup had to get when an archiver last
+    started. It is 0 if no start is recorded.
+    """
     adopted_name: str = ""
     """The cluster name under which an archiver continued this timeline, if it had none."""
     start_anchor: Anchor | None = None
     """The digests of the last revisions when the timeline was started; None without its record."""
     distrusted: Mapping[str, Gap] = field(default_factory=dict)
-    """By backup name: the revisions before it whose segments did not reproduce it."""
+    """By backup name: a range of revisions whose segments, when replayed, gave other keys than that backup has."""
     is_directory_shared: bool = False
     """Several clusters with this ID were stored without timelines: their segments cannot be told apart."""
     is_record_missing: bool = False
@@ -111,9 +118,11 @@ class StoredTimeline:
         return {manifest.revision: manifest.sequence for manifest in manifests if not manifest.is_continuous}
 
     def _limit(self, manifest: Manifest) -> int:
-        """How far segments may extend a full backup."""
+        """Return the highest revision to which a chain that starts from this backup may lead, or NO_LIMIT."""
+        # Legacy backups go with the segment directory that is named after the cluster ID. This timeline has another.
         if manifest.timeline is None and self.timeline.directory != self.timeline.cluster_id:
             return manifest.revision  # It names no timeline, so nothing shows that it belongs here.
+        # A later backup has the same revision, and may have other data, as after a restore.
         if self._unproved_sequences.get(manifest.revision, 0) > manifest.sequence:
             return manifest.revision  # The segments after this revision continue the later backup.
         # The chain stops before the first later range of segments that failed to reproduce a backup.
@@ -154,7 +163,11 @@ class StoredTimeline:
 
     @cached_property
     def _backup_observations(self) -> dict[str, Observation]:
-        """What each full backup saw, usable or not. Within a revision, their sequence overrules their clocks."""
+        """Return the observation of each full backup, usable or not, by backup name.
+
+        Backups of a member that was behind the others are left out. Among backups of one revision, the sequence numbers
+        overrule the clocks: no backup gets an earlier time than its predecessor.
+        """
         manifests = [backup.manifest for backup in reversed(self.backups) if not backup.manifest.member.behind]
         backups: list[Manifest | BackupEntry] = [*manifests, *self.lost_backups]
         observations: dict[str, Observation] = {}
@@ -169,9 +182,10 @@ class StoredTimeline:
         return [*self._backup_observations.values(), *self.observations]
 
     def backup_after_changes(self, chain: Chain) -> str:
-        """A full backup that was taken after changes of a chain, but lacks them; empty if there is none.
+        """Return the name of a full backup that contradicts the chain; empty if there is none.
 
-        The cluster was then restored, and a stalled archiver stored the discarded writes afterwards.
+        Such a backup has a lower revision than some of the chain's segments, although it was taken later. So the
+        cluster was restored in between, and a stalled archiver stored the discarded writes afterwards.
         """
         # Without `taken_ms`, a backup's time is from its host's clock, and cannot be compared with a segment's.
         by_host_clock = {backup.name for backup in self.backups if not backup.manifest.taken_ms}
@@ -186,6 +200,8 @@ class StoredTimeline:
         """Whether the lost segment directory may have had later revisions than a full backup."""
         if not self.is_directory_lost:
             return False
+        # `replaces_changes` marks a backup that was taken when the directory was already lost. The loss does not matter
+        # if the base is such a backup or a later one, and no archiver has started since that backup.
         manifests = (backup.manifest for backup in self.backups if backup.manifest.replaces_changes)
         are_changes_replaced = any(self.changes_entry <= manifest.sequence <= base.sequence for manifest in manifests)
         return not are_changes_replaced
@@ -201,6 +217,7 @@ class StoredTimeline:
     @property
     def v2_backup(self) -> Backup | None:
         """The backup with the v2 keys of this timeline's end; None without any. No revision shows such keys."""
+        # `left_out` is set on a backup that lacks the member's v2 keys.
         newest = next((backup for backup in self.backups if backup.is_usable and not backup.manifest.left_out), None)
         return newest if newest is not None and newest.manifest.v2 is not None else None
 
@@ -246,7 +263,7 @@ class StoredTimeline:
         } - {""}
 
     def without(self, backups: Iterable[str], segments: Iterable[Segment]) -> StoredTimeline:
-        """This timeline after some of its files turned out to be damaged."""
+        """Return this timeline with these backups, given by name, and these segments marked as damaged."""
         damaged, broken = set(backups), set(segments)
         return replace(
             self,
@@ -255,6 +272,7 @@ class StoredTimeline:
             ),
             segments=tuple(segment for segment in self.segments if segment not in broken),
             damaged_segments=tuple(sorted({*self.damaged_segments, *broken})),
+            # Raise the mark to the end of the damaged segments, but keep the 0 that shows a lost directory.
             mark=0 if self.is_directory_lost else self.segments_end,
         )
 
@@ -358,6 +376,7 @@ class Catalog:
             same_id = [
                 stored.timeline for stored in history.timelines if stored.timeline.cluster_id == cluster.cluster_id
             ]
+            # If both have names, the name alone decides. Otherwise the cluster ID and an address must match.
             if cluster.name and names:
                 if cluster.name in names:
                     proved += history.timelines
@@ -380,6 +399,7 @@ class Catalog:
         if cluster.name:
             return replace(history, unnamed_backup=self._unnamed_backup(cluster.addresses))
         clusters = self.clusters()
+        # No timeline provably belongs to this nameless cluster. Use the only candidate, if there is just one.
         if len(clusters) > 1 and not cluster.cluster_id:  # The cluster is down, so only its addresses are known.
             at_same_address = [
                 candidate
@@ -400,7 +420,8 @@ class Catalog:
             names = {name for stored in former.timelines for name in stored.names}
             if not names or names & taken:
                 continue
-            # Test whether the `last` timeline of the former name precedes the `first` one that is known so far.
+            # The `last` timeline of the former name must precede the `first` one that is known so far. It must also be
+            # the parent of that one, or have its cluster ID and one of its addresses.
             first = timelines[0].timeline if timelines else None
             last = former.timelines[-1].timeline
             if first is not None and first.sequence <= last.sequence:
@@ -474,6 +495,7 @@ def assign_backups(
 
 
 def _position(backup: Backup) -> tuple[int, int, int, str]:
+    """The sort key of the backups of one timeline, oldest first."""
     return backup.manifest.revision, backup.manifest.sequence, backup.manifest.time_ms, backup.name
 
 
@@ -487,6 +509,7 @@ def _timeline_of_legacy(
         for timeline in known
         if (timeline.cluster, timeline.cluster_id) == (manifest.cluster_name, manifest.cluster_id)
     ]
+    # Prefer the newest recorded timeline that had begun by then. Legacy timelines have sequence number 0.
     started = [timeline for timeline in same if timeline.sequence and timeline.started_ms <= manifest.time_ms]
     if started:
         return max(started, key=lambda timeline: timeline.sequence)

@@ -2,6 +2,9 @@
 
 An *observation* is the cluster's revision and state of authentication at one time. *Pulses* and *heartbeats* are the
 files by which the active archiver shows its standbys that it runs; see catalog/segment_store.py.
+
+An observation in the target lets a restore reach that time, and shows which users existed then. "Users" stands for the
+whole state of authentication: the auth revision, and whether authentication is enabled.
 """
 
 from __future__ import annotations
@@ -45,12 +48,13 @@ async def read_auth(
             raise
     else:
         return AuthState(status.authRevision, status.enabled)
-    # etcd 3.4 has no AuthStatus.
+    # etcd 3.4 has no AuthStatus. Read the auth revision over HTTP instead.
     revision = http().only(member.endpoints).auth_revision() if http else None
     if revision is None:
         return None
     if previous == AuthState(revision, is_enabled=True):
-        return previous  # `auth disable` raises the revision, and etcd logs each failed login.
+        # It is still enabled, because `auth disable` raises the revision. Avoid the test below, which etcd would log.
+        return previous
     # A login with an empty name fails in different ways with and without authentication.
     try:
         with suppress(AuthFailedError):
@@ -61,7 +65,10 @@ async def read_auth(
 
 
 class Observer:
-    """Passes to `record` the first observation, and those on both sides of each change of users."""
+    """Makes observations. It passes the first to `record`, and the two on both sides of each change of users.
+
+    `last` is the newest observation. `_last_with_auth` is the newest in which the users could be read.
+    """
 
     def __init__(
         self,
@@ -80,7 +87,8 @@ class Observer:
     async def observe(self, member: Client, is_same_history: Callable[[], bool]) -> Observation | None:
         """Read the cluster's revision and state of authentication. Raises RequestError, Problem.
 
-        Returns None if the responses may have come from a restored cluster.
+        `is_same_history` is asked afterwards. If it denies, the responses may have come from a restored cluster, and
+        the result is None.
         """
         before = self._last_with_auth
         previous = before.auth if before else None
@@ -88,7 +96,7 @@ class Observer:
         auth = await read_auth(member, self._http, previous, self._timeout_s)
         has_changed = auth is not None and auth != previous
         if has_changed:
-            # The new users are known to exist only from now on.
+            # The new users are known to exist only from now on, so take a time and a revision from after that reading.
             time_ms, revision = await self._read_revision(member)
         if not is_same_history():
             return None
@@ -127,11 +135,12 @@ class Pulsing:
     def __init__(self, store: ChangeStore, timings: Timings, emit: events.Listener) -> None:
         self._store, self._pulses, self._emit = store, store.own_pulses(), emit
         self._idle_s = timings.pulse_s
+        """The least time between two pulses while nothing is stored. `_busy_s` is the same while changes are stored."""
         self._busy_s = min(timings.pulse_s, 2 * max(timings.segment_s, timings.election_poll_s))
-        self._sent_s = -self._idle_s
-        self._stored = -1
-        self._observation: Observation | None = None
-        self._error_id = ""
+        self._sent_s = -self._idle_s  # when the last pulse was sent; the first one is due at once
+        self._stored = -1  # the revision in the last pulse
+        self._observation: Observation | None = None  # that of the last poll
+        self._error_id = ""  # the target's present failure, which is reported only once
 
     def poll(self, now_s: float, observation: Observation | None, stored: int) -> None:
         """Send a pulse if one is due. Raises Problem, ReplacedError.
@@ -140,6 +149,7 @@ class Pulsing:
         """
         is_progress, has_new_observation = stored != self._stored, observation != self._observation
         self._observation = observation
+        # An archiver that has lost its cluster sends no pulses, so that a standby can take over.
         if observation is None or not (is_progress or has_new_observation):
             return
         if now_s - self._sent_s < (self._busy_s if is_progress else self._idle_s):
@@ -168,12 +178,12 @@ class Heartbeats:
     def __init__(self, store: ChangeStore, timings: Timings) -> None:
         self._store = store
         self._interval_s = timings.heartbeat_s
-        self._leases_seen_s = timings.leases_seen_s
-        self._written_s = 0.0
-        self._due_s = 0.0
-        self._count = 0
+        self._leases_seen_s = timings.leases_seen_s  # how often an idle cluster with leases is recorded
+        self._written_s = 0.0  # when an observation was last stored
+        self._due_s = 0.0  # when the next heartbeat is due
+        self._count = 0  # the number of the last heartbeat
         self._target_allows_deletes = True
-        self._previous_observation: Observation | None = None
+        self._previous_observation: Observation | None = None  # that of the last poll
         self._written: list[Observation] = []
         """The observations with the present users that were stored and not deleted, oldest first."""
 
@@ -185,7 +195,8 @@ class Heartbeats:
             # Each observation has a new time, so an unchanged one means that the cluster has stopped responding.
             has_lost_cluster = observation == previous
             is_idle = previous is not None and previous.revision == observation.revision
-            # A target that refuses deletes would collect these records.
+            # A restore leaves out leases that may have expired since the last record, so an idle cluster with leases is
+            # recorded more often. A target that refuses deletes would collect these records, and is spared that.
             is_aging = has_leases and self._target_allows_deletes and now_s >= self._written_s + self._leases_seen_s
             if is_due or has_lost_cluster or (is_idle and is_aging):
                 self._write(observation, stored_revision)
@@ -199,7 +210,8 @@ class Heartbeats:
     def _write(self, observation: Observation, stored_revision: int) -> None:
         """Store an observation, and delete the earlier ones that it makes needless."""
         self._store.put_record(observation)
-        # The first and the last observation of a state of users delimit its period.
+        # The first and the last observation of a state of users delimit its period, so both stay. One in between is
+        # needless if the new one has the same revision, or if later changes are stored.
         with_same_users = [old for old in self._written if old.auth == observation.auth]
         outdated = [
             old for old in with_same_users[1:] if old.revision == observation.revision or old.revision < stored_revision

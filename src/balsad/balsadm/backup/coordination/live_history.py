@@ -1,8 +1,22 @@
 """Detects a second cluster that still runs and writes to the same timeline, before a new timeline would end it.
 
-A cluster that does not continue its timeline was either restored, or is a copy under the same name. In the second case,
-the timeline's archiver keeps writing signs of life: pulses, heartbeats or segments (see catalog/segment_store.py).
-A `turn` is that archiver's election. A failing target raises Problem.
+A *timeline* is one unbroken history in a backup target. A cluster that does not continue its timeline was either
+restored, or is a copy under the same name. In the second case, the timeline's *archiver*, the process that stores its
+changes, keeps writing signs of life (see catalog/segment_store.py):
+
+    pulse       a small file, written at least every `pulse_s` seconds while the archiver sees its cluster
+    heartbeat   a slower sign, every HEARTBEAT_S; it is the only one of an idle archiver whose `pulse_s` is 0
+    segment     new changes
+
+One archiver is elected at a time. A `turn` is the record of the latest election:
+
+    number      counts the elections; 0 if there was none
+    runner      identifies the elected archiver; empty once that has ended
+    candidate   its settings, with `pulse_s`
+    heartbeat   the number of its last heartbeat
+    stored      the revision up to which it has stored all changes
+
+A failing target raises Problem.
 """
 
 from __future__ import annotations
@@ -27,15 +41,16 @@ _POLL_S: Final = 1.0
 _LISTING_POLLS: Final = 5
 """Without a pulse, the target is listed in only one of this many polls."""
 _RESTART_SHARE: Final = 0.2
-"""An archiver that has ended its turn is awaited only for as long as a restart takes."""
+"""The share of the usual wait that an archiver gets if it has ended its turn. That is enough for a restart."""
 _LONG_AGO_MS: Final = 86_400_000
-"""Longer than the clocks of two clusters plausibly differ."""
+"""A timeline that has been silent for this long is abandoned. No two clusters' clocks plausibly differ by more."""
 
 
 def is_elsewhere(stored: StoredTimeline, cluster: ClusterIdentity) -> bool:
     """Whether a timeline belongs to a cluster with another ID, on other hosts."""
     timeline = stored.timeline
     has_other_id = bool(cluster.cluster_id) and timeline.cluster_id != cluster.cluster_id
+    # Compare only the addresses: both identities get an empty name.
     return has_other_id and ClusterIdentity(addresses=timeline.addresses).differs_from(replace(cluster, name=""))
 
 
@@ -43,7 +58,8 @@ def may_serve_other_cluster(stored: StoredTimeline, turn: Election, cluster: Clu
     """Whether a timeline's last archiver could be following another cluster than this one."""
     if not turn.number or time.time() * 1000 - _last_sign_ms(stored) > _LONG_AGO_MS:
         return False
-    # A copy in an isolated network has the same addresses, and may have the same ID.
+    # A copy in an isolated network has the same addresses, and may have the same ID. So any archiver on another host
+    # counts, if it has not ended and sends pulses.
     is_remote = bool(turn.runner and turn.candidate.pulse_s) and turn.host != socket.gethostname()
     return is_remote or is_elsewhere(stored, cluster)
 
@@ -56,17 +72,18 @@ def refuse_live_history(
     on_wait: Callable[[str, float], object] = lambda *_: None,
     sleep: Callable[[float], object] = time.sleep,
 ) -> None:
-    """For a cluster that does not continue a timeline. Raises Problem if an archiver still extends that timeline.
+    """Wait for a sign of life in a timeline that this cluster does not continue, and raise Problem if one comes.
 
     Only a sign of life that is written from now on proves that the other cluster exists, so no clocks are compared.
     `on_wait` gets the archiver's host and the longest wait. `sleep` returns a true value to end the wait.
     """
     store = open_for_writing(target, stored)
-    first = turn = store.turn()
+    initial_turn = turn = store.turn()
     if not may_serve_other_cluster(stored, turn, cluster):
         return
     pulses, started_s = Pulses(store, turn.number), time.monotonic()
-    pulses.find_newest()
+    pulses.find_newest()  # skips the existing pulses, so that `read_new` returns only later ones
+    # Wait until the archiver would count as dead: for SILENT_PULSES intervals, or without pulses for a heartbeat.
     wait_s = SILENT_PULSES * turn.candidate.pulse_s or _heartbeat_wait_s(stored, turn)
     if not turn.runner:
         wait_s *= _RESTART_SHARE
@@ -78,12 +95,13 @@ def refuse_live_history(
         if not has_pulse and poll % _LISTING_POLLS:
             continue
         if has_newer_timeline(target, catalog):
-            return  # The archiver has seen the same break, so it is this cluster's.
+            return  # The archiver has started a new timeline itself, so it follows this cluster.
         previous, turn = turn, store.turn()
+        # Another archiver has taken over. Watch its pulses instead, and give it time to send one.
         if turn.number != previous.number:
             pulses, wait_s = Pulses(store, turn.number), wait_s + turn.candidate.pulse_s
-        is_beating = turn.number == first.number and turn.heartbeat > first.heartbeat
-        if has_pulse or turn.stored > first.stored or is_beating:
+        has_new_heartbeat = turn.number == initial_turn.number and turn.heartbeat > initial_turn.heartbeat
+        if has_pulse or turn.stored > initial_turn.stored or has_new_heartbeat:
             addresses = ", ".join(stored.timeline.addresses) or "-"
             fields = {"name": cluster.name or "-", "host": turn.host, "addresses": addresses}
             raise Problem("history-in-use", code=REFUSED, url=redact(target.url), **fields)
@@ -97,5 +115,6 @@ def _heartbeat_wait_s(stored: StoredTimeline, turn: Election) -> float:
 
 
 def _last_sign_ms(stored: StoredTimeline) -> int:
+    """Return the time of the timeline's newest record: its start, an observation of the cluster, or a segment."""
     times = [seen.time_ms for seen in stored.observations] + [segment.time_ms for segment in stored.segments[-1:]]
     return max([stored.timeline.started_ms, *times])

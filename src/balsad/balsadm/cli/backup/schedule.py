@@ -1,4 +1,10 @@
-"""`balsadm backup schedule` and `balsadm guard install`: install, print or remove an unattended job."""
+"""`balsadm backup schedule` and `balsadm guard install`: install, print or remove an unattended job.
+
+A job is a periodic full backup (BACKUP), a continuous backup (FOLLOW) or the guard (GUARD). The *policy* is the
+cluster's `backup` table in the cluster file, `cluster.backup`. A job's own `target`, `every`, `time` and `identity`
+override it, and become flags in its systemd unit. An installation moves these flags into the policy where it can, so
+that all commands use the same settings.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +32,7 @@ _EVERY: Final = "1h"
 
 
 def run(context: Context) -> None:
+    """Run `backup schedule`: check the flags, build the job from them, and set it up."""
     flags = context.flags
     refuse_empty(context, "target", "identity", "every", "time")
     if context.given("target-option"):
@@ -44,6 +51,7 @@ def run(context: Context) -> None:
         target=target and normalize_url(target),  # a service starts in another directory
         identity=identity and os.path.abspath(identity),
     )
+    # These two calls only validate the values.
     parse_duration(job.every)
     parse_time_of_day(job.time or "0:00")
     context.output.result["every"] = job.every
@@ -51,7 +59,7 @@ def run(context: Context) -> None:
 
 
 def named_cluster(context: Context) -> KnownCluster:
-    """Raises Problem if the selected cluster is not in the cluster file."""
+    """Return the selected cluster's entry in the cluster file. Raises Problem if it has none."""
     connection = context.session.connection
     if connection.cluster is None:
         raise Problem("schedule-unknown-cluster", code=USAGE, endpoints=connection.title)
@@ -78,6 +86,7 @@ def set_up(context: Context, job: Job) -> None:
         return
     if format not in ("kubernetes", "secret"):
         context.ignore_flags("secret", because=f"--print {format}" if format else "systemd")
+    # Warn about each thing that this command has, but that the unattended job would lack.
     for missing in job.requirements.unavailable:
         output.note(f"schedule.lacks-{missing}", name=job.cluster.name, path=job.cluster.path)
     if format in ("kubernetes", "secret"):
@@ -98,8 +107,10 @@ def _install(context: Context, given: Job) -> None:
     output, job = context.output, _with_saved_flags(given, saves_every=bool(context.given("every", "follow")))
     systemd.require_systemd()
     output.result["command"] = job.command
+    # This is the installed job of the same kind, which the new one replaces.
     earlier = next((own.job for own in installed_jobs(given.cluster) if own.job.kind is job.kind), None)
     installation = Installation(context, job, given.cluster)
+    # The result describes what the started job was seen to do, with the URL of its target.
     observed = installation.run(restarts=True)
     output.show(Report(result=[own.note for own in observed]))
     installation.show_log()
@@ -107,49 +118,57 @@ def _install(context: Context, given: Job) -> None:
         output.say("schedule.enabled", unit=installation.unit, at=f"{job.interval.next_run():%H:%M}")
     else:
         output.say("schedule.follows", unit=installation.unit)
-    policy = given.cluster.backup
-    if keys := [name for name, value in job.cluster.backup.items() if value != policy.get(name)]:
+    old_policy = given.cluster.backup  # as it was before this command
+    if keys := [name for name, value in job.cluster.backup.items() if value != old_policy.get(name)]:
         output.say("backup.settings-saved", keys=", ".join(keys), name=job.cluster.name, path=job.cluster.path)
     settings = BackupSettings(context.session, {})
-    if given.target and not job.target and "keep" not in policy:
-        if len(load_history(settings, settings.archive()).backups) == 1:  # No backup may expire because of a default.
+    # --target has moved into a policy that has no retention. Add the default retention, but only if the target has
+    # nothing but the first backup: no older one may expire because of a default.
+    if given.target and not job.target and "keep" not in old_policy:
+        if len(load_history(settings, settings.archive()).backups) == 1:
             note_backup(job.cluster.path, job.cluster.name, {"keep": KEEP})
             output.say("backup.keep-noted", path=job.cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
     # Warn if the target that was in use until now gets no more backups.
     if earlier:
         replaced = earlier.target_url
     else:
-        replaced = "" if job.target else policy.get("target", "")
+        replaced = "" if job.target else old_policy.get("target", "")
     if replaced and not is_same_target(replaced, job.target_url):
         output.find(
             "schedule-replaced", remedy=balsadm("protect", "--target", "URL", "--copy", "URL"), url=redact(replaced)
         )
-    if job.target:
+    if job.target:  # the unit has kept a target that the policy, and so the other commands, do not know
         output.find("schedule-own-target", unit=installation.unit, url=observed[0].url)
-    if not job.target_url:
+    if not job.target_url:  # neither names a target, so the backups go to the default directory on this machine
         output.find("backup-same-disk", remedy=balsadm("protect", "--target", "URL"), path=observed[0].url)
 
 
 def _with_saved_flags(job: Job, *, saves_every: bool) -> Job:
-    """Move the flags into the policy, so that the unit names only the cluster.
+    """Return the job with its flags moved into its policy, so that the unit names only the cluster.
 
-    Another target stays in the unit if the policy's target is in use by another job, or has a second one.
+    There is one exception. If --target differs from the policy's target, and another job uses that one or the policy
+    also has a second target (`copy`), only --time moves. `saves_every` is False if `job.every` is only a default.
     """
     if job.kind is JobKind.GUARD:
         return job
     policy = job.cluster.backup
     if job.target and policy.get("target") and not is_same_target(job.target, policy["target"]):
+        # These are the installed jobs of another kind that rely on the policy's target.
         others = [own for own in installed_jobs(job.cluster) if own.job.kind is not job.kind and not own.job.target]
         if others or policy.get("copy"):
             return job if not job.time else _saving(job, time=job.time)
     saved = _saving(
         job, target=job.target, every=job.every if saves_every else "", time=job.time, identity=job.identity
     )
+    # A timer still needs its interval.
     return replace(saved, every=job.every if job.kind is JobKind.BACKUP else "", target="", identity="")
 
 
 def _saving(job: Job, **settings: str) -> Job:
-    """Return the job with these settings in its cluster's policy. Empty ones are skipped, and nothing is written."""
+    """Return the job with these settings in its cluster's policy, and without its own `time`.
+
+    Empty settings are skipped. The cluster file is not written here.
+    """
     policy = {**job.cluster.backup, **{name: value for name, value in settings.items() if value}}
     return replace(job, time="", cluster=replace(job.cluster, settings={**job.cluster.settings, "backup": policy}))
 

@@ -14,6 +14,10 @@ All methods raise Problem.
 A *position* (`DataPosition`, also called `log` below) summarizes how far a member's files reach. One that
 `is_reported` comes from the running member instead of its files. `Kept` is the surviving data, with which positions are
 compared. A host is *placed* once this operation has given it its new data.
+
+The *statement* is the `LostWrites` that the plan shows; `lost.beyond(statement)` names the members that would lose
+more. Its fields list the members that lose writes (`members`, `keys`, `v2`), those whose loss is unknown (`unexamined`,
+`uncompared`), and those that still accept writes which will be lost too (`serving`).
 """
 
 from __future__ import annotations
@@ -122,15 +126,16 @@ class DataGate:
         self._stated: list[Item] = []
         """The lines about lost writes that were last printed."""
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
-        """The members and IDs of silent processes that were seen to keep running."""
+        """By member name and process ID: the watch of each process that runs but does not respond."""
         self._unread: list[str] = []
         """The members whose keys the plan could not read."""
         self._digests: dict[str, int] = {}
-        """Of the data that the plan has compared, by `write_mark`."""
+        """The digests of the data that the plan has compared. Each key is a `write_mark`, which a new write changes."""
         self._final_digests: dict[str, int | None] = {}
-        """Of the stopped members, by name. None for one that has accepted a write since the plan."""
+        """The digests of the stopped members, by name. None for one that has accepted a write since the plan."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
-        # Whoever starts the members again after an interruption may have decided to keep their data.
+        # The consent to lose future writes (`serving`) does not outlast an interruption: an operator who has started
+        # the members again may have decided to keep their data.
         self._announced = replace(recorded, serving=())
         """The loss that the operator was shown. No greater loss is allowed."""
         if LOST_WRITES in journal.facts:
@@ -138,7 +143,7 @@ class DataGate:
 
     @property
     def facts(self) -> dict[str, object]:
-        """For the journal."""
+        """The statement as facts for the journal; empty if none has been made."""
         return {LOST_WRITES: to_plain(self._announced)} if LOST_WRITES in self._output.result else {}
 
     def record(self) -> None:
@@ -149,6 +154,7 @@ class DataGate:
     def announce(self, displacement: Displacement) -> bool:
         """Print what would be lost now. Returns whether a resumed operation needs another confirmation."""
         assessment = self._assess(displacement, compares_keys=True)
+        # A resumed rebuild is outdated if the files now list a member that neither the statement nor the plan knows.
         added = set(assessment.lost.peer_urls) - set(self._announced.peer_urls)
         added -= {url for host in displacement.hosts for url in host.peer_urls}
         if displacement.stops_cluster and self._announced.peer_urls and added:
@@ -166,9 +172,12 @@ class DataGate:
 
     def require_unchanged(self, displacement: Displacement) -> None:
         """Raise PlanChanged if more would be lost than was announced. Call it after the prompt, before any stop."""
+        # The operator has accepted the loss of all further writes of these members, so nothing can exceed the
+        # statement.
         if {host.name for host in displacement.hosts} <= set(self._announced.serving):
             return
         assessment = self._assess(displacement)
+        # The cluster that is to be rebuilt has regained its quorum during the prompt.
         has_returned = displacement.stops_cluster and assessment.is_serving and not self._was_serving
         # The files of a member that has started meanwhile are compared with the confirmed plan after its stop.
         reported = {position.name for position in assessment.positions if position.is_reported}
@@ -193,6 +202,7 @@ class DataGate:
 
         def attempt() -> None:
             on_all(works, HostWork.stop_again)
+            # Each host moves its files only if they still have the fingerprint of those that were checked.
             read = {position.name: position.fingerprint for position in self.require_announced(displacement)}
             on_approval()
             on_all(retired, lambda host: supervisor_of(host).retire(stamp, read.get(host.name), displacement.reason))
@@ -201,12 +211,13 @@ class DataGate:
         try:
             attempt()
         except (HostFailed, FilesInUse) as problem:
+            # Try once more only if the files have changed or are in use.
             if isinstance(problem, HostFailed) and placement.CHANGED not in str(problem.facts["reason"]):
                 raise
             attempt()  # a reboot or an eviction has started a member during the transfer
 
     def place_on_empty_host(self, host: MemberHost, archive: str) -> None:
-        """The host refuses if the member has any files."""
+        """Install an archive on a host without data. The empty fingerprint makes the host refuse if it has files."""
         supervisor_of(host).place_data(archive, self._journal.stamp, "")
 
     def set_aside_learner(self, host: MemberHost, member_id: int | None, reason: Retirement) -> None:
@@ -244,17 +255,24 @@ class DataGate:
             if (host := host_of.get(loss.members[0])) is None:
                 continue
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
+            # The history has own keys without a lease (old journals have only `own`), or conflicting Kubernetes
+            # objects.
             if (loss.permanent or loss.own).count or (loss.objects is not None and loss.conflicts.count):
                 merge = Note("key-loss.merge", {"member": host.name}) if loss.can_be_merged else None
                 steps += ways_back(copy, loss.objects, merge, self._final_digests.get(host.name))
         return steps
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
-        """The positions of the members that still have their old data, if it may be moved aside."""
+        """Read the stopped members' files, and raise Problem if they would lose more than the statement says.
+
+        Otherwise, the exact loss becomes the new statement in the result and in the journal. Returns the positions of
+        the members that still have their old data.
+        """
         assessment = self._assess(displacement, are_stopped=True)
         lost = assessment.lost
         if names := lost.beyond(self._announced):
             raise Problem("writes-unannounced", members=", ".join(names))
+        # The loss differs from the plan within what was accepted, so print the lines that are new.
         if (lost.members, lost.uncompared) != (self._announced.members, self._announced.uncompared):
             self._output.add_result(*(item for item in assessment.statement if item not in self._stated))
             self._stated = assessment.statement
@@ -280,6 +298,7 @@ class DataGate:
         positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         kept = displacement.kept(hosts, positions)
         serving = [] if are_stopped else self._serving(hosts, positions)
+        # `PLAN` is done once the operation has begun. Members that it has emptied may have formed a cluster since.
         if PLAN in self._journal.done and _is_empty_cluster(serving, kept, len(displacement.hosts)):
             serving = []  # If it accepts a write before its stop, that is refused as unannounced.
         keys = self._announced.keys
@@ -288,6 +307,7 @@ class DataGate:
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
             keys = with_earlier_losses(keys, self._announced.keys, names)
+        # `ComparedKept` corrects the estimate from the logs with the comparison of the keys.
         lost = self._lost_writes(
             displacement, ComparedKept(kept, keys), hosts, positions, serving, keys, has_placed_any=any(are_placed)
         )
@@ -306,22 +326,25 @@ class DataGate:
     ) -> LostWrites:
         """Combine the losses of the `hosts` that still have their old data with those announced for the others."""
         names = [host.name for host in hosts]
+        # Throughout, what was announced for a member that is not in `names` is carried over: its data has been moved.
         earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
-        unread = [position for position in positions if not kept.can_compare(position)]
+        unreadable = [position for position in positions if not kept.can_compare(position)]
         # *Unexamined* members may have writes that no position shows, as when their host is absent or has no log.
         # *Uncompared* ones have older writes that could not be compared with the surviving data.
         unexamined: Sequence[str] = ()
-        if has_placed_any:
+        if has_placed_any:  # the remaining positions no longer show the whole old cluster
             unexamined = self._announced.unexamined
         elif not kept.is_complete(positions):
+            # An acknowledged write may be neither in the kept data nor in these files. Name who could have it.
             without_log = _without_log(kept.witnesses(positions), hosts)
-            unexamined = [*displacement.absent, *(log.name for log in unread), *without_log]
-        damaged = tuple(position.name for position in unread if position.has_files)
+            unexamined = [*displacement.absent, *(log.name for log in unreadable), *without_log]
+        damaged = tuple(position.name for position in unreadable if position.has_files)
         # Reading damaged files again settles no doubt about them.
         uncompared = [name for name in self._announced.uncompared if name not in names or name in damaged]
         uncompared += [
             log.name for log in positions if kept.history(log) is Match.UNKNOWN and log.name not in unexamined
         ]
+        # For these members only the keys could be compared, and not their users, roles and leases.
         keys_only = [name for name in self._announced.keys_only if name not in names]
         keys_only += [log.name for log in positions if kept.covers_only_keys(log)]
         listed = [member for position in positions if position.has_writes for member in position.members]
@@ -344,9 +367,11 @@ class DataGate:
         return PLAN in self._journal.done and supervisor_of(host).is_placed(self._journal.stamp)
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
-        """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
-        joining = {position.name for position in positions if position.is_leftover}  # it serves only with a WAL
+        """Return the members of clusters of which a majority runs, even if this machine cannot reach them."""
+        # A member whose only file is a blank db has no WAL, and cannot serve even if its process runs.
+        joining = {position.name for position in positions if position.is_leftover}
         pids = on_all(hosts, lambda host: "" if host.name in joining else supervisor_of(host).pid())
+        # No process runs, and the supervisors are known to start only processes that would have been found.
         if not any(pids) and all(supervisor_of(host).starts_stored_settings for host in hosts):
             return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]
@@ -376,7 +401,10 @@ def _is_empty_cluster(serving: Sequence[DataPosition], kept: Kept, size: int) ->
 def _with_majority(
     positions: Sequence[DataPosition], responses: Sequence[Membership], running: Collection[str]
 ) -> list[DataPosition]:
-    """The members of clusters of which a majority responds or is `running`. One of an unknown cluster may be alone."""
+    """Return the positions of the members whose cluster has a majority that responds or is `running`.
+
+    A member whose files show no cluster ID may be a cluster of its own, so it counts if it runs.
+    """
     alive = {(response.cluster_id, response.responder_id) for response in responses}
     alive |= {(f"{log.cluster_id:x}", f"{log.member_id:x}") for log in positions if log.name in running}
 
@@ -390,8 +418,13 @@ def _with_majority(
 
 
 def _without_log(positions: Sequence[DataPosition], hosts: Sequence[MemberHost]) -> list[str]:
-    """The voters of the most advanced log that have no log of its history here, or else all examined members."""
+    """Name the members that may have writes which no position shows.
+
+    They are the voters, according to the most advanced log, for which no log of that cluster was read. If there are
+    none, they are the members without any log, or else all members.
+    """
     newest = max(positions, key=lambda log: (log.has_writes, log.term, log.index))
+    # A log that is still in term 1 has never seen a leader, so it does not count.
     found = {f"{log.member_id:x}" for log in positions if log.cluster_id == newest.cluster_id and log.term > 1}
     by_urls = {frozenset(host.peer_urls): host.name for host in hosts if host.peer_urls}
     missing = [member for member in newest.members if member.id in newest.voters - found]

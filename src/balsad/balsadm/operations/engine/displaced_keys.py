@@ -1,4 +1,15 @@
-"""Reads, for the data gate, the keys that are lost with the data that an operation moves aside."""
+"""Reads, for the data gate, the keys that are lost with the data that an operation moves aside.
+
+A *position* summarizes how far one member's files reach. `kept` stands for the data that survives, and estimates its
+relation to each position from logs and samples:
+
+    kept.lacks(position)                  the member's writes that would be lost; None if none are known
+    kept.history(position)                whether both have the SAME history, a DIFFERENT one, or that is UNKNOWN
+    kept.is_source(position)              the surviving data is made from this member's
+    kept.may_have_left_behind(position)   the cluster may have dropped the member by force, without its last writes
+
+This module checks those estimates by comparing all keys. In a `Comparison`, `theirs` is the member.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +48,9 @@ def compare_displaced(
 ) -> tuple[tuple[KeyLoss, ...], list[str], dict[str, int]]:
     """Return the lost keys, the members whose keys could not be read, and the digests of the data that can be merged.
 
-    `read_kept_keys` is `Displacement.kept_keys`. The digests are by `write_mark`, so a later write outdates them.
+    `read_kept_keys` reads the surviving keys at a revision, or with 0 the newest. `serving` are those of `positions`
+    whose clusters still have a quorum. A digest identifies a member's data. Its key is the member's `write_mark`, which
+    changes with the next write, and so outdates it.
     """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
@@ -46,15 +59,19 @@ def compare_displaced(
     hashes = compare_hashes(cluster) if seems_complete else None
     may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
     losses, unread, digests = [], [], {}
-    # A process that runs beside a majority need not have joined it, and then has no hash.
-    hashed = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
-    for group in groups_to_compare(kept, positions, hashed, hashes_differ=may_diverge):
+    # Select the running members that really serve reads. A process that runs beside a majority need not have joined
+    # it, and then was not covered by the hashes.
+    answering = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
+    for group in groups_to_compare(kept, positions, answering, hashes_differ=may_diverge):
+        # The first member of a group has all writes of the others, so only its keys are read.
         first, host = group[0], host_of[group[0].name]
+        # If the member may have writes of its own, the uncommitted entries of its log must be read too.
         is_uncertain = kept.history(first) is Match.UNKNOWN or kept.may_have_left_behind(first)
         needs_log = kept.lacks(first) is not None or is_uncertain
         output.status("copy.compares", name=first.name)
         try:
-            keys = _read_if_running(cluster, host) if first in hashed or first.is_reported else None
+            # Prefer the API. A position `is_reported` if the member runs and its files cannot be read.
+            keys = _read_if_running(cluster, host) if first in answering or first.is_reported else None
             if keys is None:
                 keys = _read_files(host, first, with_uncommitted=needs_log)
             # The kept keys are read second, so that a running cluster is not behind.
@@ -66,10 +83,12 @@ def compare_displaced(
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
             output.add_cost(Note("key-loss.unknown", {"members": members, "reason": _explain(output, error)}))
+            # Report them as unread, unless the estimate already announces that they lose keys.
             if may_diverge or not predicts_lost_keys(kept, first):
                 unread += [position.name for position in group]
         else:
-            is_corrupt = hashes is Match.DIFFERENT and first in running  # only proven damage explains differences away
+            # The differences count as corruption, and not as lost writes, only if the hashes have proved that.
+            is_corrupt = hashes is Match.DIFFERENT and first in running
             losses.append(describe_loss(kept, group, comparison, is_corrupt=is_corrupt))
             if losses[-1].can_be_merged:
                 digests[write_mark(first)] = hash((first.cluster_id, first.last_write, keys.digest()))
@@ -77,7 +96,11 @@ def compare_displaced(
 
 
 def _read_files(host: MemberHost, position: DataPosition, *, with_uncommitted: bool) -> KeySet:
-    """Read a member's keys. In the kept history, an uncommitted entry was either rejected, or is in the kept data."""
+    """Read a member's keys from its db file, and from its log if that adds writes.
+
+    Without `with_uncommitted`, the log counts only up to its commit index. That suffices for a member of the kept
+    history: each later entry was either rejected, or is in the kept data.
+    """
     last_index = position.index if with_uncommitted else position.commit
     adds_writes = any(index <= last_index for index in position.unapplied_indexes)
     if not position.has_log or (position.has_db and not adds_writes):
@@ -115,7 +138,10 @@ def read_cluster_keys(cluster: ClusterClient, except_id: int, revision: int = 0)
 
 
 def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
-    """None unless the member serves this user. Without a quorum, its log may have more than it has applied."""
+    """Read a member's keys through its API; None unless it has a quorum and serves this user.
+
+    Without a quorum, its log may have more than it has applied, so its files must be read instead.
+    """
     for url in cluster.serving(host.client_urls):
         with suppress(RequestError):
             return cluster.at(url, read_live_keys)

@@ -1,4 +1,13 @@
-"""The checks of each host that an operation changes, before anything is stopped."""
+"""The checks of each host that an operation changes, before anything is stopped.
+
+The operation's `Intent` says what happens to the member on a host, and so which checks apply:
+
+    restarted   it restarts with its data, perhaps with changed settings (`change`)
+    joined      it starts with new data; `is_new_cluster` if all members do
+    removed     a member leaves, and its data is moved aside
+    installed   balsadm installs etcd there, so there is nothing to check yet
+    is_manual   the operator runs a script on the host later (--print), so no host is contacted
+"""
 
 from __future__ import annotations
 
@@ -26,28 +35,32 @@ def check_disks(host: MemberHost, intent: Intent) -> Finding | None:
 
 
 def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Finding | None:
-    """Raises Problem unless the member's data can be replaced and the member would return, as far as intended.
+    """Raise Problem if the member's data could not be moved as intended, or if the member would not start again.
 
-    Returns a warning for the plan.
+    Returns a warning if a member of a new cluster would start with a later release series than the old cluster had.
     """
     if host in intent.installed or intent.is_manual:
         return None
     change = next((change for change in intent.restarted if change.host.name == host.name), None)
+    # Unless the member is only restarted, its old data is moved aside.
     if change is None and (intent.joined or intent.removed):
         supervisor_of(host).require_movable_data()
+    # The remaining checks are for a member that the operation starts: a joined or a restarted one.
     if host.name not in intent.started:
         return None
     supervisor_of(host).require_startable()
-    supervisor_of(host).require_helpers()
+    supervisor_of(host).require_helpers()  # for a pod: starts a helper pod
     member = reinspect(host)
-    if intent.data_version:
+    if intent.data_version:  # the installed etcd must not be too old for the new data
         require_can_open(member, intent.data_version)
     is_joining = any(joined.name == host.name for joined in intent.joined)
     if change is not None:
-        require_intact_files(member)
+        require_intact_files(member)  # a member whose files were deleted serves only until it stops
     elif is_joining:
         supervisor_of(host).require_placeable_data(member)
-        require_path_access(member)
+        require_path_access(member)  # etcd's user must reach its directories, and read its config and TLS files
+    # With the operation's edits, the settings must neither force a new cluster nor drop a listener that is in use. For
+    # the members in `unforced`, the operation itself removes force-new-cluster.
     edits = UNFORCED if host.name in intent.unforced else {}
     require_rejoins(member, change.settings if change else edits, endpoints, may_move=is_joining)
     return check_same_series(member, intent.data_version, intent.former_version) if intent.is_new_cluster else None

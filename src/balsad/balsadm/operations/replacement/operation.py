@@ -15,6 +15,16 @@ learner. If that one runs, it is only promoted.
 The runner in engine/ executes `steps()`, and repeats an interrupted one. A step that returns a plan replaces
 `self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag. The runner has two checks: the
 *quorum gate* before a `Disruption` of a member, and the *data gate*, which refuses to lose writes unannounced.
+
+These fields of the plan select the steps:
+
+    was_listed    the member list has the old member, which must be removed; otherwise a member is only added
+    is_learner    the member is added as a learner
+    is_promoted   this operation then promotes it to a voter
+    keeps_data    it is a running learner that needs nothing but that promotion
+
+A *control plane* is the Kubernetes components on a member's host. They are restarted afterwards. `journal.begun` and
+`journal.done` hold the IDs of the steps that have begun and finished.
 """
 
 from __future__ import annotations
@@ -52,6 +62,7 @@ from balsad.balsadm.texts import Note
 
 BACKUP: Final = "before.db"
 _ALARM_WITHOUT_MEMBER: Final = 0
+"""The member ID in a CORRUPT alarm of etcd 3.5."""
 _LEGACY_SEED: Final = "seed.db"
 
 
@@ -83,6 +94,7 @@ class ReplaceMember(Operation[MemberPlan]):
         return HostWork(self.plan.host, self.plan.stamp)
 
     def intent(self) -> Intent:
+        """Declare the hosts that change and the members that leave and join, which the runner verifies afterwards."""
         plan = self.plan
         is_learner = plan.is_learner and not plan.is_promoted
         return Intent(
@@ -109,13 +121,13 @@ class ReplaceMember(Operation[MemberPlan]):
         return nullcontext() if self.plan.script_dir else supervisor_of(self.plan.host).unlimited_start()
 
     def outdated_steps(self) -> Sequence[str]:
-        """Make the archive again if it is lost."""
+        """Return the finished steps that a resumed run must repeat: MAKE, if its archive is needed and lost."""
         done = self.journal.done
         is_needed = MemberStep.MAKE in done and done.isdisjoint((MemberStep.PLACE, MemberStep.PRINT))
         return (MemberStep.MAKE,) if is_needed and not is_whole_archive(self._archive) else ()
 
     def assumptions(self) -> object:
-        """The confirmation is void if the member has recovered or failed during the prompt."""
+        """Return what must not change between the confirmation and the lock: whether the member is healthy."""
         return self.plan.was_healthy
 
     def listed_as(self, name: str) -> str:
@@ -135,17 +147,20 @@ class ReplaceMember(Operation[MemberPlan]):
         return self.journal.path(archive_name(self.plan.member))
 
     def steps(self) -> list[Step]:
+        """Return the steps in order. The diagram at the top shows the usual ones."""
         host, plan = self._host, self.plan
         text_fields = {"member": plan.member}
         backup = self.journal.path(BACKUP)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
         back_up = Step(MemberStep.BACK_UP, self._back_up, {"path": backup}, saves=backup)
+        # Both variants run `_exchange`. Only that for a listed member announces and permits a removal.
         exchange = Step(MemberStep.ADD, self._exchange, text_fields)
         if plan.was_listed:
             removal = Removal(plan.old_id, plan.old_peer_urls or plan.peer_urls)
             exchange = Step(MemberStep.EXCHANGE, self._exchange, text_fields, removes=removal)
         make = Step(MemberStep.MAKE, self._make_data, text_fields)
-        if plan.script_dir:  # the operator stops and starts the member
+        # With --print, the operator stops and starts the member, so the quorum gate precedes the exchange instead.
+        if plan.script_dir:
             write = Step(
                 MemberStep.PRINT,
                 lambda: host.write_files(self._archive, plan.script_dir),
@@ -162,12 +177,15 @@ class ReplaceMember(Operation[MemberPlan]):
         if plan.is_promoted:
             steps.append(Step(MemberStep.PROMOTE, self._promote, text_fields))
         steps.append(Step(MemberStep.COMPARE, self._await_and_clean_up, text_fields))
+        # Restart the control plane on the member's host. If clients may have cached keys that are now lost, restart
+        # those on the other hosts too, one at a time.
         steps += plan.control_planes.restart_steps([plan.host])
         if self._has_served_other_history():
             steps += plan.control_planes.rolling_steps(plan.host)
         return steps
 
     def outcome(self) -> Outcome:
+        """Wait for the restarted control planes, and return the JSON result and the closing message."""
         plan, host = self.plan, self._host
         done = Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
         if plan.keeps_data:
@@ -192,6 +210,8 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _has_served_other_history(self) -> bool:
         """Whether its clients may have read keys or revisions that the cluster does not have."""
+        # This is what the data gate has recorded. `keys` are the keys that differ from the cluster's, `members` the
+        # writes that the cluster lacks, and `serving` the members that were still accepting such writes.
         lost = of_plain(LostWrites, self.journal.facts.get(LOST_WRITES, {}))
         has_other_keys = any(loss.own.count or loss.conflicts.count or loss.deleted.count for loss in lost.keys)
         return self.plan.was_in_other_cluster or has_other_keys or bool(lost.members or lost.serving)
@@ -214,6 +234,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _stop(self) -> None:
         """Stop the member. A pod's disk space can be checked only now, which is still before its removal."""
+        # Tell the guards that this outage is planned.
         self.runtime.claim.restarting(self.plan.member)
         self._host.stop()
         is_checked_by_planner = supervisor_of(self.plan.host).is_data_reachable_while_running
@@ -221,6 +242,7 @@ class ReplaceMember(Operation[MemberPlan]):
             self._host.require_space(leader.dbSize)
 
     def _exchange(self) -> MemberPlan:
+        """Remove the old member if it is listed, add the new one, and return the plan with the new ID."""
         plan = self.plan
         remove_member(self, plan.old_id)
         new_id = add_member(self.cluster, plan.peer_urls, is_learner=plan.is_learner, old_id=plan.old_id)
@@ -249,8 +271,10 @@ class ReplaceMember(Operation[MemberPlan]):
         plan = self.plan
         if self._is_just_started:  # after an interruption, it may serve already
             self._is_just_started = False
+            # This restarts the member if that is faster than waiting for its next attempt to announce itself.
             skip_publish_retry(self.cluster, plan.host, plan.new_id)
         await_data(self.cluster, plan.host, plan.new_id)
+        # Some etcd releases reject all tokens until they are restarted after receiving the data.
         if restart_for_logins(self.cluster, self.runtime.pass_gate, plan.host, plan.new_id):
             await_data(self.cluster, plan.host, plan.new_id)
 
@@ -263,13 +287,15 @@ class ReplaceMember(Operation[MemberPlan]):
         """Wait until the new member has caught up, and clean up after the repair. The goal compares its keys."""
         if self.plan.was_listed:  # otherwise PROMOTE has waited
             self._await_data()
+        # Defragment the member if replaying the log has filled its quota.
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", _ALARM_WITHOUT_MEMBER, self.plan.old_id)
         self.journal.discard(_LEGACY_SEED, archive_name(self.plan.member))
 
-    # ---- only for the journals of earlier releases; see `MemberPlan.db_id`
+    # ---- only for the journals of earlier releases
+    # There, the member started from a snapshot, its *seed*. `plan.db_id` identifies that file; new plans have none.
 
     def _send_legacy_seed(self) -> None:
         """Send the snapshot to which an archive that was made before the interruption refers."""

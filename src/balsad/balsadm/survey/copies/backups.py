@@ -9,7 +9,8 @@ The survey uses them to notice that the backups have writes which the cluster ha
     screen_timeline    checks the anchor of each
     read_backup_keys   downloads one, if that check suggests a loss
 
-A target whose settings say `is_copy` is an additional one, after the first.
+A target whose settings say `is_copy` is an additional one, after the first. `furthest` returns the last point to which
+a timeline can be restored. A timeline `is_restored` if it began with a restore or a rebuild by balsadm.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.client.client import Client
 
 _TIMELINES_MAX: Final = 4
+"""Only this many of the newest timelines of each target are examined."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,9 @@ class BackupCopy:
     copy: DataCopy
     anchor: Anchor
     archive: Archive
+    """The full backups of its target."""
     point: RestorePoint
+    """The last restorable revision, with the backup and the segments that lead to it."""
     is_end_lost: bool
     """Whether the next timeline records that it began without this one's last writes."""
 
@@ -67,7 +71,10 @@ def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupC
 
 
 def _is_superseded(point: RestorePoint, target: TargetHistory, other: TargetHistory) -> bool:
-    """Whether another target has more of a timeline's history, or records that balsadm has replaced it."""
+    """Whether the timeline that ends at `point` in `target` can be skipped because of the `other` target.
+
+    It can if `other` records a later restore by balsadm, or has more of the same timeline.
+    """
     for stored in other.history.timelines:
         if stored.timeline.is_restored and stored.timeline.started_ms > point.stored.last_time_ms:
             return True
@@ -77,7 +84,8 @@ def _is_superseded(point: RestorePoint, target: TargetHistory, other: TargetHist
         return False
     if other_end.revision != point.revision:
         return other_end.revision > point.revision
-    # Both have all of it. Only one may report it, and the first target wins a tie.
+    # Both end at the same revision, and only one may list the timeline: the target with the later data or, if they are
+    # equal, the one that comes first in the cluster file.
     in_configured_order = [other, target] if target.settings.is_copy else [target, other]
     return newest_target(in_configured_order) is other
 
@@ -86,6 +94,7 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
     """Yield the timelines of one target that count as copies."""
     archive = target.archive
     others = [other for other in targets if other is not target]
+    # The name "latest" belongs to the last timeline of a target only if no other target has later data.
     is_behind = any(target.is_behind(other) for other in others)
     timelines = target.history.timelines[-_TIMELINES_MAX:]
     for index, stored in enumerate(timelines):
@@ -98,7 +107,8 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
         if any(_is_superseded(point, target, other) for other in others):
             continue
 
-        # The usual label is a number, which would select the first target's timeline.
+        # The label selects the timeline on the command line. It is usually a number, which refers to the first target.
+        # So a timeline of an additional target is named by its ID.
         label = stored.timeline.id if others and target.settings.is_copy else stored.label
         is_latest = not successors and not is_behind
         is_end_lost = bool(successors) and _starts_without(successors[0], point.revision)
@@ -129,17 +139,22 @@ def _starts_without(successor: StoredTimeline, revision: int) -> bool:
     timeline = successor.timeline
     if timeline.is_emptied:
         return True
-    # 0 stands for a revision that was not recorded.
+    # Take the last revision that both timelines share, or else the first of the successor. 0 means not recorded.
     parted_at = timeline.fork_revision or timeline.start_revision
-    if not parted_at:  # the record does not say, so the screen of the anchor decides
+    if not parted_at:  # the record does not say, so `screen_timeline` decides by the anchor
         return False
+    # `has_diverged`: the new timeline began because the history had provably changed.
     return timeline.has_diverged and parted_at < revision
 
 
 async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
     """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum.
 
-    The result says that the cluster has them, that it has lost them (DIFFERENT), or neither.
+    The result says one of three things:
+
+        is_last_write_kept   the cluster has these events, so nothing is lost
+        Match.DIFFERENT      the cluster has lost them
+        neither              it is unknown; `has_other_log` is a hint that the backups are ahead of the Raft log
     """
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
@@ -148,6 +163,7 @@ async def screen_timeline(client: Client | None, backup: BackupCopy, current: Da
         difference = await compare_events(client, anchor, current.revision)
         if difference is None:
             return Screening(position=position, is_last_write_kept=True)
+        # These reasons prove another history. The others only mean that the events could not be compared.
         if difference.reason in DIVERGED:
             return differs
     if backup.is_end_lost:  # the cluster has shown nothing, so the backups' own record decides

@@ -6,7 +6,9 @@ snapshot or a backup. Each is compared with the *current* data: the serving memb
     quick check   reads only the failed members. It is enough if a quorum serves, and seems to have all their writes.
     full search   otherwise: finds all copies, then reads the current data, then compares them
 
-`search` collects the copies that were read, and the notes for the report about what was left out.
+`search.found` collects the copies that were read, and `search.unread` the report's notes about what was left out.
+A copy's *mark* is a fingerprint of its content. balsadm records it on the hosts once the operator has merged the copy,
+or has given it up for other data. A *settled* copy needs no further decision, and blocks no repair.
 A *second cluster* is a running server with another history than the cluster.
 """
 
@@ -65,9 +67,11 @@ def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
     search.read_other_copies()
     with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):  # transfers need a longer timeout
         backups = _list_backups(search)
+        # `search.hosts` are the hosts whose files can be read.
         has_anything_to_read = any((search.hosts, search.found, backups, search.facts.second_clusters))
         if not has_anything_to_read:
             return _facts_with(search, copies=[], discarded={})
+        # These are compressed snapshots, which can be read only after a transfer.
         if search.packed:
             _open_compressed_snapshots(search, scratch)
         current = Current.find(search)  # after all copies, or one of them could seem ahead of a running cluster
@@ -76,13 +80,13 @@ def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
 
 
 def _open_compressed_snapshots(search: CopySearch, scratch: ExitStack) -> None:
-    """Add those to the search that a preliminary reading of the current data shows to be worth a transfer."""
+    """Add the compressed snapshots to the search that, compared with the current data, seem worth a transfer."""
     preliminary = Current.find(search)
     open_packed(search, None if preliminary is None else preliminary.data, scratch)
 
 
 def _facts_with(search: CopySearch, copies: Sequence[DataCopy], discarded: dict[str, int]) -> Facts:
-    """Return the facts with these results, and with everything that the search has skipped."""
+    """Return the facts with these copies, the result of `_count_discarded`, and what the search has skipped."""
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
     return replace(search.facts, copies=tuple(copies), discarded_writes=discarded, are_copies_read=True, unread=unread)
 
@@ -101,6 +105,7 @@ def _may_lack_writes(search: CopySearch, current: Current) -> bool:
 
 
 def _list_backups(search: CopySearch) -> list[BackupCopy]:
+    """Return the newest timelines of the backup targets, each as a copy."""
     if search.has_backups:
         with search.skipping("latest"):
             return list(stored_timelines(search.sources.backups, search.facts))
@@ -110,8 +115,10 @@ def _list_backups(search: CopySearch) -> list[BackupCopy]:
 def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[BackupCopy]) -> list[DataCopy]:
     """Return the current data, and then each copy of this cluster with its relation to it."""
     if current is None:  # there is nothing to compare with
+        # A new cluster may have to start from a damaged member, so extract what is readable of those.
         salvaged = (salvage_if_it_could_win(search, read, None) for read in search.found)
         given_up = marks_on_hosts(search)
+        # A file that was given up earlier is settled. The data of a server remains a candidate in any case.
         return [replace(copy, is_settled=copy.mark in given_up and not copy.is_server) for copy, _keys in salvaged]
 
     comparer = Comparer(search, current)
@@ -120,9 +127,10 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
         for second_cluster in search.facts.second_clusters
         if second_cluster.name != current.copy.name
     ]
-    done = {current.copy.name, *(copy.name for copy in copies)}
-    copies += comparer.relate_files([read for read in search.found if read.copy.name not in done])
+    related_names = {current.copy.name, *(copy.name for copy in copies)}
+    copies += comparer.relate_files([read for read in search.found if read.copy.name not in related_names])
     copies += map(comparer.relate_backup, backups)
+    # The report must say that the writes which a restore may have lost could not be checked.
     if _is_replaced_data_missing(search.facts, current, copies):
         text = search.sources.output.text
         about, reason = text("copy.replaced"), text("copy.replaced-unknown")
@@ -130,6 +138,7 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
         copies += _unsearched_places(search)  # it may be in one of them
     related = [current.copy]
     for copy in copies:
+        # Another cluster's data is only mentioned. The others are flagged if the operator has merged or declined them.
         if copy.relation is Relation.FOREIGN:
             search.report_omission(copy.name, search.sources.output.text("copy.foreign"))
         else:
@@ -140,7 +149,8 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
 def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, int]:
     """Count, by member, the writes that --force-new-cluster has cut from each log."""
     logs = [read.position for read in search.found]
-    # That flag removes all other members. Without such a trace, a serving member's log is not worth its transfer.
+    # That flag removes all other members. So it can have been used only if the files name servers that are no longer
+    # listed (`has_leads`), or if one member is left. Otherwise a serving member's log is not worth its transfer.
     may_be_forced = search.has_leads or len(search.facts.members) == 1
     if may_be_forced and current is not None and current.log is not None:
         logs.append(current.log)
@@ -169,36 +179,43 @@ def _unsearched_places(search: CopySearch) -> list[DataCopy]:
 
 
 def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
-    """Whether it is a data directory from before the restore, or a snapshot that was saved for that occasion."""
+    """Whether the copy may be what a restore by hand has replaced.
+
+    That is an old data directory, or a snapshot or backup that was saved just before the restore.
+    """
     if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
+        # The directory may have writes that the cluster lacks, or may be older than the restored data.
         return copy.needs_decision or screen.predates(copy, current.data)
-    origin = current.data.origin
+    origin = current.data.origin  # `created_at` is the time of the restore
     if origin is None or copy.written_at is None or origin.created_at - copy.written_at > _SAFETY_COPY_AGE_S:
         return False  # last night's snapshot lacks the writes of the morning
-    return copy.needs_decision or copy.is_possible_loss  # any other may be the one that was restored
+    # It must have writes or keys that the cluster may have lost. Otherwise it may be the snapshot that was restored.
+    return copy.needs_decision or copy.is_possible_loss
 
 
 # ---- a second entry point, for `doctor` after it has compared the members' hashes
 
 
 def with_divergent_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    """Compare the members whose hashes differ.
+    """Compare the keys of each *divergent* member, whose hash differs from the others', with the current data.
 
-    One that has keys of its own is a second cluster, and is not simply replaced.
+    A member that has keys of its own is added to the second clusters, so that no repair simply replaces it.
     """
+    # If a divergent member has served as the current data, all copies must be compared again.
     if any(copy.relation is Relation.CURRENT and copy.name in facts.divergent for copy in facts.copies):
-        facts = with_copies(sources, facts, visits, uses_ssh=True)  # they were compared with the wrong side
+        facts = with_copies(sources, facts, visits, uses_ssh=True)
     search = CopySearch(sources, facts, visits)
     second_cluster_names = {second_cluster.name for second_cluster in facts.second_clusters}
     for member in (member for member in facts.divergent_members if member.name not in second_cluster_names):
-        # A `Current` keeps its keys. These members still get new writes, which an earlier reading would lack.
+        # Read the current data again for each member: a `Current` caches its keys, and the cluster is still writing.
         if (current := Current.find(search)) is None:
             break
         second_cluster = as_second_cluster(member)
         facts = with_compared_member(
             facts, second_cluster, Comparer(search, current).compare_second_cluster(second_cluster)
         )
-        lists_current_data = any(copy.relation is Relation.CURRENT for copy in facts.copies)  # not after a quick check
+        # A quick check lists only the failed members, but the operator must be offered both sides.
+        lists_current_data = any(copy.relation is Relation.CURRENT for copy in facts.copies)
         if facts.second_clusters and not lists_current_data:
             facts = replace(facts, copies=(current.copy, *facts.copies))
     return facts

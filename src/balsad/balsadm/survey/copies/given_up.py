@@ -33,6 +33,8 @@ def read_choices(current: DataCopy, origins: Sequence[DataOrigin], oldest: DataO
     """Combine the records on the hosts with those of this machine.
 
     `oldest` is the origin of the member that has had the `current` data longest; None if no host was read.
+
+    `origins` are those of all members whose hosts were read. This machine's records count only if they fit the data.
     """
     revision = current.revision
     choices = _choices_on_hosts(origins, revision)
@@ -46,14 +48,17 @@ def read_choices(current: DataCopy, origins: Sequence[DataOrigin], oldest: DataO
 
     # With `restore --to-file`, the operator has chosen among the snapshots and backups of that time.
     export = read_choice(EXPORTED, revision)
+    # That counts if the members have got their data since, presumably from that file.
     if export is not None and int(export.at) <= oldest.created_at:
         choices = _decline_until(choices, export.at, CopyKind.SNAPSHOT, CopyKind.BACKUP)
     return choices
 
 
 def marks_on_hosts(search: CopySearch) -> frozenset[str]:
-    """List the copies that were given up for the members' data, even if that is too damaged to show its revision."""
+    """Return the marks of the copies that the hosts' records give up, even if the members' revision is unknown."""
+    # An infinite revision accepts every record.
     choices = _choices_on_hosts(list(filter(None, map(search.origin_of, search.hosts.values()))), math.inf)
+    # `earlier_marks` were given up for the cluster that a rebuild has since replaced.
     return choices.marks | choices.earlier_marks
 
 
@@ -61,7 +66,7 @@ def _choices_on_hosts(origins: Sequence[DataOrigin], revision: float) -> Choices
     """Combine the hosts' records. One that is ahead of the cluster's revision was written for other data."""
     marks: set[str] = set()
     earlier_marks: set[str] = set()
-    rebuilds: dict[int, int | None] = {}
+    rebuilds: dict[int, int | None] = {}  # the revision at which each rebuild started, with that of its source
     for origin in origins:
         record = origin.record
         if record is None or record.revision > revision:
@@ -97,18 +102,24 @@ def _decline_until(choices: Choices, time: float, *kinds: CopyKind) -> Choices:
 
 
 def was_stated_by_rebuild(search: CopySearch, read: ReadCopy, screening: Screening, choices: Choices) -> bool:
-    """Whether a recent file is an earlier state of a rebuild's source, or of data that a plan has moved aside.
+    """Whether the plan of balsadm's last rebuild has already told the operator about all that this file has.
 
-    A cluster keeps running after a snapshot. But a history may have ended in a directory, so its last write must match.
+    That is so if the file is an earlier state of the rebuild's source, or of member data that the rebuild moved aside:
+
+        a snapshot    needs only show no other history, because the cluster kept running after it
+        a directory   may be the end of a history of its own, so the moved data must have its last write
     """
+    # No rebuild with a known source is recorded, or the file was written after it.
     if choices.source_revision is None or choices.rebuilt_at is None or read.copy.revision >= choices.rebuilt_at:
         return False
     is_snapshot = read.copy.kind is CopyKind.SNAPSHOT
+    # The snapshot is no newer than the source, and nothing shows that it has another history.
     if is_snapshot and read.copy.revision <= choices.source_revision and not screening.has_other_write:
         return True
+    # Otherwise look up the file's *sample*, its first and last few writes, in each directory that was moved aside.
     for name, host in search.hosts.items():
         for moved in search.listings.get(name, HostListing()).moved:
-            with suppress(Problem):  # then the file is compared
+            with suppress(Problem):  # an unreadable directory proves nothing, so the file's keys are compared
                 db = f"{moved.path}/snap/db"
                 sampled = look_up_or_fail(read.sample, host, db)
                 may_precede = is_snapshot and sampled.match is not Match.DIFFERENT

@@ -10,6 +10,11 @@
                                      a server that has started empty beside the cluster            SUCCESSOR
                                      a file beside a cluster that has had its data for a week      FOREIGN
                                      anything else                                                 DIVERGED
+
+In a `Comparison`, `ours` is the current data and `theirs` is the copy. Each side has its `own` keys, which only it has
+written, and the keys that only it has `deleted`. It `may_be_earlier_state` if nothing shows that the other side is not
+simply a later state of it. `Screening` is the evidence from samples and logs, from before the keys were compared. An
+*origin* says when a server got its data (`created_at`), and whether that was by a restore.
 """
 
 from __future__ import annotations
@@ -30,12 +35,13 @@ def relate(
     copy: DataCopy, comparison: Comparison, screening: Screening, current: CurrentData, origin: DataOrigin | None = None
 ) -> DataCopy:
     """Return a copy with its judgement and its relation. `origin` is that of the copy's own server, if it has one."""
-    # v2 keys have no history to look up. A restore begins another log, and drops them all.
+    # v2 keys have no history to look up. But a restore begins another log and drops them all. So they count as lost if
+    # the copy has some, the cluster has none of them, and its log does not continue the copy's.
     has_dropped_v2 = bool(comparison.theirs.own_v2) and screening.has_other_log and not comparison.shares_v2_keys
     judgement = judge(
         comparison, has_other_write=screening.has_other_write or has_dropped_v2, counts_deletions=copy.is_server
     )
-    # Even with equal keys, such a member needs new data.
+    # A member whose log the cluster cannot have continued needs new data even with equal keys, so it is not CONTAINED.
     cannot_rejoin = copy.kind is CopyKind.MEMBER and contradicts(screening, current.position)
 
     if judgement is not Judgement.PROVEN and not cannot_rejoin:
@@ -68,7 +74,7 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
     """Whether going back to the copy would lose nothing of the current data."""
     ours, theirs = comparison.ours, comparison.theirs
     if current.needs_new_cluster and _is_later_state_of_survivor(copy, comparison, current):
-        # Such as a backup that is newer than the only survivor. This is an exception to the next rule:
+        # An example is a backup that is newer than the only surviving member. This is an exception to the next rule:
         # the keys that only the survivor has were deleted before the backup was written.
         return True
     cluster_has_own_changes = bool(own_keys(ours) or ours.deleted)
@@ -86,22 +92,27 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
 def _is_later_state_of_survivor(copy: DataCopy, comparison: Comparison, current: CurrentData) -> bool:
     """Whether the data that has survived an outage merely lags behind the copy."""
     is_intact_server = copy.is_server and not copy.is_damaged
+    # `is_member` is False if the members have lost their data, and a file stands in as the current data.
     if current.is_member and is_intact_server:
         return False  # each of two servers may have accepted writes of its own
     return comparison.is_related and comparison.ours.may_be_earlier_state
 
 
 def _relate_unrelated_server(origin: DataOrigin | None, position: DataPosition, current: CurrentData) -> Relation:
-    """Order two servers. The one with the younger data has replaced the other if it has recently started empty."""
+    """Relate a server that shares no history with the current data. `origin` and `position` are that server's.
+
+    If the younger of the two has started empty within the last week, it has replaced the other. The copy is then the
+    SUCCESSOR if it is the younger one, and else the PREDECESSOR. In any other case they have DIVERGED.
+    """
     if origin is None or current.origin is None:
         return Relation.DIVERGED
     if origin.created_at < current.origin.created_at:
-        younger, its_position, relation = current.origin, current.position, Relation.PREDECESSOR
+        younger, younger_position, relation = current.origin, current.position, Relation.PREDECESSOR
     elif origin.created_at > current.origin.created_at:
-        younger, its_position, relation = origin, position, Relation.SUCCESSOR
+        younger, younger_position, relation = origin, position, Relation.SUCCESSOR
     else:
         return Relation.DIVERGED
-    has_replaced_it = _has_started_empty(younger, its_position) and not is_old(younger.created_at, current.now)
+    has_replaced_it = _has_started_empty(younger, younger_position) and not is_old(younger.created_at, current.now)
     return relation if has_replaced_it else Relation.DIVERGED
 
 
@@ -118,6 +129,10 @@ def _relate_unrelated_file(copy: DataCopy, current: CurrentData) -> Relation:
 
 
 def _has_started_empty(origin: DataOrigin | None, position: DataPosition) -> bool:
-    """Whether nothing shows a restore. From an empty start, each revision has needed an entry of the log."""
+    """Whether nothing shows that this data began with a restore.
+
+    From an empty start at revision 1, each further revision needs a log entry, so the revision is at most the applied
+    index plus one. A restore keeps the revision but begins a new log, which usually breaks that bound.
+    """
     is_restored = origin is not None and origin.is_restored
     return not is_restored and EMPTY_REVISION <= position.db_revision <= position.db_index + 1

@@ -2,6 +2,10 @@
 
 `cluster_survey.py` calls it after the probes. `doctor` and repairs visit every host. Other commands visit only those
 of the members that do not serve, unless one of them is cut off from a cluster that has a quorum.
+
+A *visit* logs in to one host and examines the member's installation, process and files. Its findings are
+`Visit.evidence`. A *thorough* depth is that of `doctor` and of repairs. Two kinds of members are visited a second time:
+one whose name has led to the wrong host, and one that may have moved to another address.
 """
 
 from __future__ import annotations
@@ -46,13 +50,15 @@ def visit_hosts(
     """
     session = sources.session
     skipped = () if depth is Depth.REPAIR else gone  # `recover` looks for a blank machine in their place
+    # A zombie was removed from the cluster but is listed again. Its host is never visited.
     members = [member for member in facts.members if not member.is_zombie and member.name not in skipped]
     failing = [member for member in members if not member.health.is_serving]
     cut_off = [member for member in failing if member.health in (Health.PARTITIONED, Health.NO_QUORUM)]
     # The peer port of a member that is cut off is tested from another member's host.
     needs_all = depth.is_thorough or (cut_off and facts.has_quorum)
     selected = members if needs_all else failing
-    if facts.responding or not searches_hosts(session, depth):  # otherwise `find_members` has announced them
+    # Print which hosts are awaited. If no member responds, the search for the members may have done that already.
+    if facts.responding or not searches_hosts(session, depth):
         awaited = [member for member in failing if member.peer_urls and member.name not in gone]
         announce_visits(sources, depth, [member.peer_urls[0] for member in awaited])
 
@@ -62,6 +68,7 @@ def visit_hosts(
 
     def visit(member: MemberFacts) -> Visit:
         is_lost = member.name in gone and member.health is Health.DOWN
+        # A host that was declared lost, and seems to be off, gets only a second to respond.
         with expecting_lost_host() if is_lost else nullcontext():
             return _visit(session, examiner, member, new_addresses)
 
@@ -69,6 +76,7 @@ def visit_hosts(
         results = on_all(selected, visit)
         visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
         for member in selected:
+            # Only a host that the cluster file selects by the member's name can be a clone's.
             if "ssh" in session.connection.host_settings(member.name) and _has_led_to_clone(member, visits):
                 visits[member.name] = _visit(session, examiner, member, new_addresses, is_misnamed=True)
         if depth.is_thorough:
@@ -97,12 +105,15 @@ def _follow_settings(
             return first.with_evidence(suggested_address=next(iter(addresses), None))
         for address in addresses:
             visit = _visit(session, examiner, member, {member.name: address})
+            # The member is installed at this address, and its host no longer has the old one.
             if visit.evidence.addresses_after_move:
                 return visit
+            # A host exists there but refuses the login, so the address can only be suggested to the operator.
             if visit.evidence.is_refused:
                 return first.with_evidence(suggested_address=address)
         return first
 
+    # These members neither respond, nor has their first visit found an etcd installation.
     missing = [member for member in members if visits[member.name].installation.server is None and not member.responds]
     return {member.name: visit for member, visit in zip(missing, on_all(missing, follow), strict=True)}
 
@@ -114,8 +125,10 @@ def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, Visit]) -> bool:
     file.
     """
     server = visits[member.name].installation.server
+    # The visited server has the member's peer URL, so it is the member itself.
     if server is not None and set(server.peer_urls).intersection(member.peer_urls):
         return False
+    # `data_of` is set on a host that has another member's data. `installed_name` is the name in that host's settings.
     clones = [visit.evidence for visit in visits.values() if visit.evidence.data_of == member.id]
     return any(clone.installed_name == member.name for clone in clones)
 
@@ -128,8 +141,13 @@ def _visit(
     *,
     is_misnamed: bool = False,
 ) -> Visit:
-    """Determine where a member's host is, and examine it. `is_misnamed`: its name selects another host's settings."""
+    """Determine where a member's host is, examine it, and add the command that starts or restarts the member.
+
+    With `is_misnamed`, the member is listed under a clone's name. Its host settings are then looked up under the name
+    that was recorded earlier for its peer URLs.
+    """
     name, facts = _recorded_name(session, member), examiner.facts
+    # A member whose name is its ID counts as nameless, so `_recorded_name` searches the records for it.
     host_name = _recorded_name(session, replace(member, name=member.id)) if is_misnamed else name
     settings = session.connection.host_settings(host_name)
     new_address = new_addresses.get(name)
@@ -143,7 +161,7 @@ def _visit(
         settings["endpoints"] = member.endpoint
 
     visit = examiner.visit(replace(member, name=name), settings, has_new_address=bool(new_address))
-    if visit.start:  # a distribution's own start command
+    if visit.start:  # the examiner has found a distribution, such as k3s, with its own start command
         return visit
     runs = visit.evidence.is_running or member.health is Health.HUNG or member.health.is_running
     return replace(visit, start=start_of(visit.installation, settings, runs=runs))

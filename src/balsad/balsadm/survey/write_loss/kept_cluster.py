@@ -3,6 +3,14 @@
 Usually nothing is, because a quorum has each acknowledged write. The exception is a member that has served on its own,
 for example after --force-new-cluster. `Kept` describes the methods. The *samples* are the first and last few writes of
 the member's db file, which were looked up in the cluster. In the table, the first row that applies decides.
+
+"They" are the members that keep running. A `position` describes the files of the member that is discarded:
+
+    has_data             its log or its db file could be read
+    is_reported          it runs and its files are in use, so this is only what its API reports
+    has_own_removal      its log has the entry that removes it, so it was not dropped by force
+    has_exact_revision   its db file has every write to a key that its log has
+    begins               the index after which its log has entries; 0 if the log is complete
 """
 
 from __future__ import annotations
@@ -59,24 +67,32 @@ class KeptCluster(Kept):
         """
         if not self.is_former_member or position.has_own_removal:
             return False
-        # That flag keeps one voter. A learner has only what its single voter has sent.
+        # That flag keeps one voter, so at most one of the voters that this member knew can remain. If it knew only one
+        # voter, it was a learner, and has only what that voter has sent.
         may_be_forced = len(position.voters & self.member_ids) <= 1 and len(position.voters) != 1
+        # Even then nothing is lost if the cluster has the last write of its db file, and its log has no later one.
         return may_be_forced and not (self.has_last_write and position.has_exact_revision)
 
     def is_conclusive(self, position: DataPosition) -> bool:
+        """Whether the estimate is final, so that the keys of the member need not be compared with the cluster."""
         if position.is_reported or self.is_unidentified:
             return True  # its keys cannot be read, so its history stays UNKNOWN
         if self.may_have_left_behind(position):
             return False
         if position.has_intact_db and not self.has_last_write:
-            return False  # members that were restored from different snapshots share a log
-        log = self.read_log()
-        is_db_missing = not position.has_db and not position.db_reason
-        if is_db_missing and position.begins > 0:  # it has no data, because its log cannot be applied
+            # The cluster lacks its last write. Equal logs would prove nothing: members that were restored from
+            # different snapshots share a log.
+            return False
+        log = self.read_log()  # of a remaining member
+        is_db_missing = not position.has_db and not position.db_reason  # absent, as opposed to damaged
+        # Without a db file, a log that lacks its beginning cannot be applied, so there are no keys to compare.
+        if is_db_missing and position.begins > 0:
             return log is None or may_share_history(log, position)
+        # Otherwise the member's log must be an earlier state of the cluster's.
         return log is not None and is_prefix(position, log)
 
     def history(self, position: DataPosition) -> Match:
+        """Return whether the member's data is of the cluster's history, by the table above."""
         if self.is_unidentified:
             return Match.UNKNOWN
         if not position.has_data:
@@ -85,7 +101,7 @@ class KeptCluster(Kept):
             return Match.UNKNOWN
         if self._contradicts_cluster(position):
             return Match.DIFFERENT
-        return self.samples if position.revision > 1 else Match.SAME
+        return self.samples if position.revision > 1 else Match.SAME  # an empty store has revision 1
 
     def _contradicts_cluster(self, position: DataPosition) -> bool:
         """Whether one of the table's three DIFFERENT rows applies."""

@@ -1,13 +1,17 @@
 """Raised alarms, by kind and member.
 
-At level 3.5 a raised alarm can be suspended: it is listed, but entries are applied as if it were not raised.
+An alarm is *enforced* if it makes members refuse entries when they apply them. At level 3.5, which follows the behavior
+of etcd 3.5, a raised alarm can instead be *suspended*: it is listed, but entries are applied as if it were not raised.
+etcd 3.5 has these rules:
 
     the first alarm of a kind is raised     only this kind is enforced
     the last alarm of a kind is disarmed    no kind is enforced
     etcd restarts, or receives a snapshot   all raised kinds are enforced
 
-The last rule makes etcd's members diverge. Beside them a member follows it too, so that all agree after a restart of
-the whole cluster. Without them it stores the suspension. It never proposes what a raised alarm forbids.
+With the last rule, a restarted member refuses entries that the others apply, so their data diverges. This server avoids
+that by storing the suspension in its db. In a cluster that also has etcd members, however, it stores none and follows
+their rule, so that all agree after a restart of the whole cluster. Suspended or not, a raised alarm keeps this member
+from proposing the requests that it forbids (core/service.py).
 
 Source: etcd server/etcdserver/api/v3alarm; server/etcdserver/apply.go (Alarm) of 3.5.
 """
@@ -28,19 +32,21 @@ CORRUPT: Final = 2
 REFUSED_WHEN_CORRUPT: Final = frozenset(
     ("put", "range", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke")
 )
-"""Fields of InternalRaftRequest."""
+"""The requests that a CORRUPT alarm forbids, by their field names in InternalRaftRequest."""
 
 
 class Alarms:
     """The raised alarms, kept in the `alarm` bucket."""
 
     def __init__(self, backend: Backend, *, enforces_all: bool = True) -> None:
+        """With `enforces_all`, no alarm is ever suspended. It is False at level 3.5."""
         self._backend = backend
         self._enforces_all = enforces_all
-        self._raised: dict[int, list[int]] = {}
-        self._suspended: set[int] = set()
+        self._raised: dict[int, list[int]] = {}  # by kind: the IDs of the members for which it is raised
+        self._suspended: set[int] = set()  # the kinds that are raised but not enforced
         self.has_etcd_peers: Callable[[], bool] = lambda: False
-        # Whether each kind is enforced, and whether one is raised but is not.
+        """Tells whether another member is known to run etcd. `Member` sets it once the peers exist."""
+        # `nospace` and `corrupt` say whether that kind is enforced, and `is_suspended` whether any kind is suspended.
         self.nospace = False
         self.corrupt = False
         self.is_suspended = False
@@ -54,6 +60,7 @@ class Alarms:
                 self._raised.setdefault(kind, []).append(member_id)
         except ValueError as error:
             raise StorageError(self._backend.path, f"bucket alarm: {error}") from error
+        # A kind stays suspended only if the db says so for all its alarms.
         self._suspended = {
             kind
             for kind, members in self._raised.items()
@@ -63,12 +70,13 @@ class Alarms:
         self._refresh()
 
     def _refresh(self) -> None:
+        """Derive the three public flags from the raised and the suspended kinds."""
         self.nospace = bool(self._raised.get(NOSPACE)) and NOSPACE not in self._suspended
         self.corrupt = bool(self._raised.get(CORRUPT)) and CORRUPT not in self._suspended
         self.is_suspended = bool(self._suspended)
 
     def _enforce_only(self, enforced: int) -> None:
-        """Suspend the other kinds, at level 3.5."""
+        """At level 3.5, suspend all raised kinds but this one, and store that. NONE suspends them all."""
         if not self._enforces_all:
             self._suspended = {kind for kind, members in self._raised.items() if members and kind != enforced}
             for kind in sorted(self._suspended):
@@ -76,6 +84,7 @@ class Alarms:
                     self._write(member_id, kind)
 
     def _write(self, member_id: int, kind: int) -> None:
+        """Store an alarm in the db. Its suspension is stored only if no other member runs etcd."""
         is_suspended = kind in self._suspended and not self.has_etcd_peers()
         schema.write_alarm(self._backend, member_id, kind, is_suspended=is_suspended)
 
@@ -89,6 +98,7 @@ class Alarms:
         ]
 
     def activate(self, member_id: int, kind: int) -> rpc_pb2.AlarmMember:
+        """Raise an alarm for a member, unless it is raised already, and return it."""
         member = rpc_pb2.AlarmMember(memberID=member_id, alarm=kind)  # type: ignore[arg-type]
         members = self._raised.setdefault(kind, [])
         if member_id not in members:

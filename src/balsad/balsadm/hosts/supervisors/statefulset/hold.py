@@ -53,7 +53,12 @@ _observed_holds: Final[set[tuple[str, str]]] = set()
 
 
 class PodSupervisor(Supervisor):
-    """The `Supervisor` of a StatefulSet's pod. A *claim* is one of the pod's PersistentVolumeClaims."""
+    """The `Supervisor` of a StatefulSet's pod. interface.py describes the class attributes and the public methods.
+
+    A *claim* is one of the pod's PersistentVolumeClaims. Its annotations hold the operation's lock and the progress of
+    a *placement*, which moves the old data aside and installs new data. A *stamp* is the unique name of an operation. A
+    *lost node* is one that does not respond. `crashes(pod)` is the number of restarts in a crash loop, and otherwise 0.
+    """
 
     needs_release = True
     runs_image = True
@@ -85,6 +90,7 @@ class PodSupervisor(Supervisor):
 
     @classmethod
     def with_defined_members(cls, known: Membership) -> Membership:
+        """Add the replicas of the selected StatefulSet that the member list lacks."""
         statefulset = routes.selected()
         return known if statefulset is None else with_all_replicas(statefulset, known)
 
@@ -113,6 +119,7 @@ class PodSupervisor(Supervisor):
             raise Problem("pods-being-replaced", code=REFUSED, pods=", ".join(names))
 
     def resolve_name(self, name: str) -> str:
+        """Return the pod's name for a member name with a variable, such as $(POD_NAME)."""
         return self._pod_name if "$" in name else name
 
     def recent_log(self, period_s: float) -> str:
@@ -121,6 +128,7 @@ class PodSupervisor(Supervisor):
         return Machine("", self.host.name).run(Script().call(*command))
 
     def require_visible_process(self) -> None:
+        """Always refuse, because a helper pod cannot see the member's process."""
         raise Problem("top-pod", pod=self._pod_name)
 
     def start_command(self) -> str:
@@ -131,6 +139,7 @@ class PodSupervisor(Supervisor):
         return self.start_command()
 
     def state(self) -> MemberState:
+        """Return whether etcd's container runs, with the most specific description that Kubernetes has of the pod."""
         statefulset, pod = self._statefulset, self._pod()
         if pod is None:
             return MemberState(False, "no pod")
@@ -166,6 +175,7 @@ class PodSupervisor(Supervisor):
         return (previous or api.text(path)).splitlines()
 
     def restart_record(self) -> RestartRecord | None:
+        """Return the restart count and the last run's log; None unless the container has restarted often and lately."""
         statefulset, pod = self._statefulset, self._pod()
         if pod is None:
             return None
@@ -217,12 +227,14 @@ class PodSupervisor(Supervisor):
     def stop(self, timeout_s: float = STOP_WAIT_S) -> None:
         """Hold the pod, and wait until its container has ended."""
         deadline = time.monotonic() + timeout_s
+        # From now on, helpers create and bind the pod's claims if necessary, so that they can write data there.
         self._helpers.written.add(self._pod_name)
         while (pod := self._pod()) is not None and not self._has_stopped(pod):
             if node := self._helpers.lost_node(pod):
                 raise node_lost(self._statefulset, self._pod_name, node)
             if time.monotonic() > deadline:
                 raise self._not_stopped(timeout_s)
+            # Bitnami's pre-stop hook would remove the member from the cluster when the container ends.
             if not is_held(pod) and bitnami.has_hook(self.host, self._statefulset.container(pod)):
                 bitnami.disarm_hook(self.host)
             # Each change makes the kubelet report the state, which it would otherwise delay after a failed pull.
@@ -233,9 +245,15 @@ class PodSupervisor(Supervisor):
     def start(self) -> None:
         """End the hold, if possible by replacing the pod.
 
-        A pod that is not held is replaced only if it waits after a crash.
+        A new pod has the current template, and is not delayed by the back-off of earlier crashes. The first matching
+        row applies:
 
-        A new pod has the current template, and is not delayed by the back-off of earlier crashes.
+            the pod                                            action
+            is missing                                         create it, unless the StatefulSet will
+            is not held                                        delete it if it waits to restart and would be recreated
+            is held, and would be recreated                    delete it
+            is held, and is terminating or `_needs_new_pod`    delete it, and create it on the same node
+            is held                                            give it its image back
         """
         self._helpers.unmount(self._pod_name)
         pod = self._pod()
@@ -262,7 +280,7 @@ class PodSupervisor(Supervisor):
             self._restore_image(pod)
 
     def release(self) -> None:
-        """End a hold, and delete the helpers with its data.
+        """End a hold, and delete the helper pods that mount the member's data or that other processes have left.
 
         A pod on a lost node is released too, in case the node returns.
         """
@@ -281,23 +299,27 @@ class PodSupervisor(Supervisor):
         Kubernetes may replace the pod, and so end the hold, at any time.
         """
         marks = self.lock()
+        # An interrupted run has placed the data, and the member already runs on it.
         if self.has_files_in_use() and marks.is_placed(stamp):
             return
+        # An interrupted run may also have placed the data without recording it.
         was_placed = self.is_placed(stamp)
         marks.record_placement(stamp, is_done=False)
         try:
             super().place_data(archive, stamp, expected)
         except (HostFailed, FilesInUse):
+            # The failure has another cause unless a new pod, which is not held, has appeared.
             if (pod := self._pod()) is None or is_held(pod):
                 raise
             self.stop()  # the pod was replaced during the transfer, and has opened the old data
             super().place_data(archive, stamp, expected)
         if not was_placed:
-            self.stop()  # a replacement may have started before the data was there
+            self.stop()  # a new pod may have started before the data was there
         if bitnami.is_chart(self.host):
             bitnami.adopt_data(self.host, stamp)
         marks.record_placement(stamp, is_done=True)
-        self._helpers.unmount(self._pod_name)  # the start of a lower pod lets Kubernetes create a missing one
+        # Free the volume now. If this pod is missing, Kubernetes creates it as soon as the lower ordinals have started.
+        self._helpers.unmount(self._pod_name)
 
     def running(self) -> EtcdServer | None:
         return next(iter(self._processes()), None)
@@ -323,6 +345,7 @@ class PodSupervisor(Supervisor):
         reason = self._statefulset.container_status(pod)["state"].get("waiting", {}).get("reason")
         hold = (pod["metadata"]["uid"], held_at(pod))
         is_unscheduled = "nodeName" not in pod["spec"]
+        # A pod that is still initializing, or has no node, has not started etcd, and cannot with this image.
         if reason in (*PULL_ERRORS, "RegistryUnavailable", "PodInitializing") or is_unscheduled:
             _observed_holds.add(hold)
         return hold in _observed_holds
@@ -338,13 +361,15 @@ class PodSupervisor(Supervisor):
         has_probe = "readinessProbe" in statefulset.container(statefulset.resource["spec"]["template"])
 
         def becomes_ready(pod: Resource | None) -> bool:
+            """Whether a pod with a lower ordinal is ready, or can become ready without a quorum."""
             if self._helpers.lost_node(pod):
                 return False
             if pod is None or is_held(pod):
-                return not has_probe
-            if "nodeName" not in pod["spec"]:
+                return not has_probe  # without a readiness probe, it is ready as soon as it starts
+            if "nodeName" not in pod["spec"]:  # it is not scheduled
                 return False
             status = statefulset.container_status(pod)
+            # A pod that is not ready yet counts only if it has no probe and has never been restarted.
             return bool(status.get("ready")) or not (has_probe or status.get("restartCount"))
 
         lower = takewhile(lambda name: name != self._pod_name, statefulset.pod_names)
@@ -357,7 +382,7 @@ class PodSupervisor(Supervisor):
     def _needs_new_pod(self, pod: Resource) -> bool:
         """Whether the pod has crashed, and balsadm may create another.
 
-        With its image back, it would wait up to five minutes.
+        If it only got its image back, the back-off of its crashes would delay the start by up to five minutes.
         """
         if not self._statefulset.container_status(pod).get("restartCount"):
             return False

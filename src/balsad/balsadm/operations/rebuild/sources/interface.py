@@ -8,6 +8,10 @@
 The planner calls `prepare` and `make_data`. The steps create a source from the journal's plan (kinds.py), and call the
 rest. A further kind needs a subclass, a field of the plan by which `kinds.kind_of` knows it, and a `_from_...` method
 of the planner that finds it and calls `choose_route`.
+
+The new data has two parts: the new db, and for each member an *archive* with its small log. To *stage* the new db is to
+put it on a host beside the old data. The plan's `founding_hosts` start on the new db. Its `later_hosts` are added while
+the cluster serves, and `joining_hosts` are both. `plan.db_id` has the new db's size and checksum.
 """
 
 from __future__ import annotations
@@ -59,8 +63,9 @@ class Workspace:
     cluster: ClusterClient
     journal: Journal
     v2: V2Comparison = field(default_factory=V2Comparison)
+    """The comparison of the keys of the v2 API."""
     staged_patch: str = ""
-    """The ID of the db that this process has had the survivor's host make. That of an earlier one is not used."""
+    """The ID of the new db that the survivor's host has built for this process. One from an earlier run is not used."""
 
 
 class KeyCount(NamedTuple):
@@ -70,7 +75,10 @@ class KeyCount(NamedTuple):
 
 
 class SameKeys(NamedTuple):
-    """The new cluster must have the keys of a db file, or with a digest. An earlier release may have left neither."""
+    """The new cluster must have the keys of the db file at `path`, or keys with this `digest`.
+
+    At most one of the two is set. The journal of an earlier release may have neither.
+    """
 
     path: str
     digest: str
@@ -87,9 +95,9 @@ class RebuildSource(ABC, Generic[Found]):
     work_file: ClassVar[str] = NEW_DB
     """Beside the journal: the new db, or what it is made of."""
     stage_text_id: ClassVar[str] = ""
-    """Describes the step STAGE, if the plan does not list it as a transfer."""
+    """The ID of the text for the step STAGE, which calls `stage`; empty if the plan lists that as a transfer."""
     compare_text_id: ClassVar[str] = ""
-    """Describes the step COMPARE, if that does not compare all keys with the source."""
+    """The ID of the text for the final step COMPARE; empty if that compares all keys with the source."""
 
     def __init__(self, plan: ClusterPlan, work: Workspace) -> None:
         self.plan = plan
@@ -112,7 +120,7 @@ class RebuildSource(ABC, Generic[Found]):
 
     def ensure_staged(self, hosts: Sequence[MemberHost]) -> None:
         """Send the new db to those of the hosts that lack it."""
-        if self.plan.has_new_db:  # an earlier release had the db in each archive
+        if self.plan.has_new_db:  # in the plan of an earlier release, each archive has its own db instead
             staging.ensure_staged(hosts, self.plan.stamp, self._journal.path(NEW_DB), self.plan.db_id)
 
     # ---- whether the new data is still current
@@ -122,7 +130,10 @@ class RebuildSource(ABC, Generic[Found]):
         """Return the logs on these hosts that could be the source, and have writes that the new data lacks."""
 
     def is_outdated_by_interruption(self, with_old_data: Sequence[MemberHost]) -> bool:
-        """Whether a resumed run must make the new data again, even if no member has run meanwhile."""
+        """Whether a resumed run must make the new data again, even if no member has run meanwhile.
+
+        `with_old_data` are the hosts whose data has not been replaced yet.
+        """
         return False
 
     def find_lost_file(self) -> str:
@@ -138,7 +149,7 @@ class RebuildSource(ABC, Generic[Found]):
         if lost := self._find_lost_copy():
             return lost
         db = journal.path(self.work_file)
-        # Only the checksums are compared, which follow the dash in these IDs.
+        # An ID is SIZE-CHECKSUM, and only the checksums are compared.
         has_checksum = os.path.exists(db) and staging.identify(db).partition("-")[2] == plan.db_id.partition("-")[2]
         return "" if has_checksum else db
 
@@ -165,7 +176,10 @@ class RebuildSource(ABC, Generic[Found]):
 
     @classmethod
     def expected_keys(cls, plan: ClusterPlan, directory: str) -> KeyCount | SameKeys:
-        """Say how the new cluster can be compared with the source."""
+        """Return what the new cluster's keys are compared with. `directory` is the journal's.
+
+        That is the new db, unless a digest of its keys has been recorded because the file was removed.
+        """
         has_file = plan.has_new_db and not plan.source_digest
         return SameKeys(os.path.join(directory, NEW_DB) if has_file else "", plan.source_digest)
 
@@ -208,11 +222,14 @@ def write_new_data(
     patched: PatchedDb | None = None,
     added: Sequence[KeyValue] = (),
 ) -> ClusterPlan:
-    """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem.
+    """Rewrite the file `db` for the new cluster, write the archives to `directory`, and return the updated plan.
 
-    `write_archives` describes `source_index`, `patched` and `added`.
+    `v2` has the keys of the v2 API that the new cluster gets, and `drops_v2_keys` says that it does not get them all.
+    `source_index` is the last index of the source's log, if `db` does not show it. `patched` is for a db
+    that the survivor's host patches itself. `added` are keys that `db` lacks. Raises Problem.
     """
     record_kept(directory, v2)
+    # Carry over the fingerprints of the copies that the operator has given up, so that no survey asks about them again.
     marks = tuple(sorted({mark for own_marks in on_all(plan.joining_hosts, read_marks) for mark in own_marks}))
     data = write_archives(
         db,
@@ -227,8 +244,10 @@ def write_new_data(
         patched=patched,
         added=added,
         rebuild=plan.record,
+        # A rebuild raises the revision by billions. If an unknown one may have run, leave a further billion to it.
         skipped_billions=int(plan.may_follow_rebuild),
     )
+    # These hosts get no archive, so the record of the rebuild is kept for them in a file of its own.
     if plan.later_hosts:
         Path(directory, RECORD_NAME).write_bytes(data.record.encode())
     return replace(
@@ -244,7 +263,11 @@ def write_new_data(
 def with_source_described(
     plan: ClusterPlan, path: str, disk: Disk | None = None, *, is_partial: bool = False, salvaged_from: str = ""
 ) -> ClusterPlan:
-    """Record where the source ends and which releases can open it, before a compaction changes the file."""
+    """Record where the source ends and which releases can open it, before a compaction changes the file.
+
+    The result is the plan's `source_mark`, with which the members' data is compared later. `is_partial` and
+    `salvaged_from` are stored in it.
+    """
     with open_view(path, disk) as view:
         mark = read_mark(view, is_partial=is_partial, salvaged_from=salvaged_from)
         if (series := cluster_series(view)) is not None:
@@ -253,5 +276,5 @@ def with_source_described(
 
 
 def with_db_described(plan: ClusterPlan, path: str, disk: Disk | None = None) -> ClusterPlan:
-    """Record what any state of the source's db shows, also one that the new data is not made from."""
+    """Record the db's storage version, and whether it has a CORRUPT alarm. Any state of the source's db will do."""
     return replace(plan, data_version=storage_version(path, disk), was_corrupt=has_corrupt_alarm(path, disk))

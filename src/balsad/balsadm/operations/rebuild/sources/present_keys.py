@@ -1,7 +1,12 @@
-"""The keys of the running cluster that a restore keeps as they are: those of present holders, and Patroni's state.
+"""Reads the keys of the running cluster that a restore keeps as they are, instead of setting them back.
 
-A lease stays with all its keys, because its owner would not notice that one is missing. All coroutines raise
-RequestError.
+The *source* is the old data that is restored. old_leases.py writes two kinds of present keys into it:
+
+    keys of present holders   a *holder* is the lease with which a client owns a key, such as a lock or a leader key
+    Patroni's state           the keys that decide which PostgreSQL node is promoted (history/writing/patroni.py)
+
+A lease that is kept stays with all its keys, because its owner would not notice that one is missing. All coroutines
+raise RequestError.
 """
 
 from __future__ import annotations
@@ -23,35 +28,41 @@ from balsad.errors import PermissionDeniedError
 
 @dataclass(slots=True)
 class PresentKeys:
-    """Empty if the cluster has not been read."""
+    """The leases and keys that the running cluster has now. All fields are empty if it has not been read."""
 
     ttls: dict[int, int] = field(default_factory=dict)
-    """The time that each living lease was granted for."""
+    """By lease ID: the TTL with which each unexpired lease was granted."""
     attached: dict[int, list[bytes]] = field(default_factory=dict)
-    """The keys of each living lease."""
+    """By lease ID: the keys of those leases, without Kubernetes' events and the records of its API servers."""
     scopes: set[bytes] = field(default_factory=set)
-    """Of Patroni, in the source or in the cluster."""
+    """The key prefix of each Patroni cluster, such as /service/pg/, that the source or the running cluster has."""
     patroni_keys: dict[bytes, KeyValue] = field(default_factory=dict)
+    """The keys in those scopes that have one of `patroni.NAMES`. One whose lease is not kept has no value here."""
     held: dict[bytes, KeyValue] = field(default_factory=dict)
-    """All keys of the leases that stay."""
+    """The keys of the leases that the restored cluster keeps, with their values."""
 
 
 async def read_present_keys(client: Client, new_holders: Set[int], old_scopes: Set[bytes]) -> PresentKeys:
     """Read the leases that the restored cluster keeps, with their keys, and the state of Patroni.
 
-    `new_holders` are the leases of the keys that have changed hands since the source.
+    `new_holders` are the present leases of the keys that have got another holder since the source. `old_scopes` are
+    the Patroni scopes in the source.
     """
     present = PresentKeys()
+    # 1. Find the Patroni clusters by their keys with leases, and read their state.
     with suppress(PermissionDeniedError):  # a user who may not list leases may still ask for each
         await _read_leases(client, present, [lease.ID for lease in (await client.lease.list(timeout=CALL_S)).leases])
     leased = await _load(client, (key for keys in present.attached.values() for key in keys if patroni.may_belong(key)))
     present.scopes = patroni.find_scopes({key: kv.value for key, kv in leased.items()}) | old_scopes
     present.patroni_keys = await _load(client, (scope + name for scope in present.scopes for name in patroni.NAMES))
 
-    staying = {*new_holders, *(kv.lease for kv in present.patroni_keys.values() if kv.lease and kv.value)}
-    await _read_leases(client, present, staying - present.ttls.keys())
-    held = await _load(client, (key for lease in staying for key in present.attached.get(lease, ())))
-    present.held = {key: kv for key, kv in held.items() if kv.lease in staying and kv.lease in present.ttls}
+    # 2. Keep the leases of the new holders, and those of Patroni's keys that have a value. Read their keys.
+    kept_leases = {*new_holders, *(kv.lease for kv in present.patroni_keys.values() if kv.lease and kv.value)}
+    await _read_leases(client, present, kept_leases - present.ttls.keys())
+    held = await _load(client, (key for lease in kept_leases for key in present.attached.get(lease, ())))
+    # A lease may have expired, or a key may have got another lease, between these requests.
+    present.held = {key: kv for key, kv in held.items() if kv.lease in kept_leases and kv.lease in present.ttls}
+    # 3. Drop the value of a Patroni key whose lease is not kept. Its revision remains, to detect a later change.
     for key, kv in list(present.patroni_keys.items()):
         if kv.lease and key not in present.held:  # it has expired meanwhile, or is an empty leader key
             present.patroni_keys[key] = KeyValue(key=key, mod_revision=kv.mod_revision)
@@ -59,16 +70,18 @@ async def read_present_keys(client: Client, new_holders: Set[int], old_scopes: S
 
 
 async def _read_leases(client: Client, present: PresentKeys, leases: Iterable[int]) -> None:
+    """Add the TTL and the key names of these leases to `present`. Expired leases are skipped."""
     pending = iter(leases)
     while page := list(islice(pending, CONCURRENT_WRITES)):
         calls = (client.lease.time_to_live(lease, keys=True, timeout=CALL_S) for lease in page)
         for lease in await finish_all(client, calls):
-            if lease.TTL >= 0:
+            if lease.TTL >= 0:  # etcd reports -1 for an expired lease
                 present.ttls[lease.ID] = lease.grantedTTL
                 present.attached[lease.ID] = list(filter(may_be_lock, lease.keys))
 
 
 async def _load(client: Client, keys: Iterable[bytes]) -> dict[bytes, KeyValue]:
+    """Read these keys from the cluster in pages, each at the latest revision. Absent keys are left out."""
     found: dict[bytes, KeyValue] = {}
     pending = iter(sorted(keys))
     while page := list(islice(pending, PART_KEYS)):
