@@ -5,6 +5,10 @@
                        +-- joins others, none of which knows it yet: retry later
 
 It runs the production member, replacing only its Env, event loop, peer links and WAL sync waiter.
+
+The `World` owns all machines, the network and the simulated time. `world.note` adds an event to the run's trace,
+`world.violation` records a broken rule, and `world.on_failure` restarts a machine after a random delay. The world's
+`witness` checks each election and applied entry against those of the other members.
 """
 
 from __future__ import annotations
@@ -36,8 +40,10 @@ if TYPE_CHECKING:
     from balsad.sim.world import World
 
 UNIX_S_THEN: Final = 1_700_000_000.0
+"""The Unix time at which each simulation begins."""
 SEGMENT_BYTES: Final = 48 * 1024
 APPLY_PAUSE_S: Final = 0.005
+"""The simulated time between two slices of an entry that is applied in steps."""
 SNAPSHOT_SLICE: Final = 8
 """The number of rows, keys, leases or nodes of a snapshot that are handled in one event-loop iteration."""
 JOIN_AGAIN_S: Final = 1.0
@@ -74,7 +80,7 @@ class SimMember(Member):
     def __init__(self, machine: Machine, config: ServerConfig, env: Env, endpoint: Endpoint, **others: Any) -> None:
         self._machine = machine
         super().__init__(config, env, flush=endpoint.flush, removed=machine.leave, **others)
-        self.seen_index = self.applier.applied_index
+        self.seen_index = self.applier.applied_index  # the last entry that was reported to the witness
         self._lease_ids: set[int] = set()
 
     def on_leader(self) -> None:
@@ -98,6 +104,7 @@ class SimMember(Member):
                 self._machine.world.history.lease_ends.setdefault(lease_id, process.now)
 
     def wal_options(self) -> WalOptions:
+        """Use small segments, and replace the clock and the helper process that waits for syncs."""
         options = super().wal_options()
         disk, process = self.env.disk, self._machine.process
         assert isinstance(disk, SimDisk) and isinstance(process, Process)
@@ -116,6 +123,7 @@ class SimPeers(MemberPeers):
         self._machine = machine
 
     def connect(self, member: Member) -> SimLinks:
+        """Attach the member, and return the links over which it sends its raft messages."""
         self.attach(member)
         return SimLinks(self._machine.world, self._machine, member)
 
@@ -137,14 +145,14 @@ class Machine:
         self.endpoint: Endpoint | None = None  # the endpoint that accepts calls
         self._responding: Endpoint | None = None  # like `endpoint`, but kept during `stop` for the open calls
         self.start_count = 0
-        self.clock_rate = 1.0
+        self.clock_rate = 1.0  # the speed of the next process's monotonic clock, relative to the world's
         self.is_removed = False
         self.is_lost = False  # it failed for a reason that the simulation did not inject
         self._waits = False  # another attempt to join is scheduled
         self.is_off = False  # without power, so that its ports do not even refuse
-        self.is_held = False  # prevented from starting
+        self.is_held = False  # a scenario keeps it down, so `start` does nothing
         self.url = str(config.initial_advertise_peer_urls[0])
-        self.joint: MemberPeers | None = None  # the member's side of the peer protocol
+        self.joint: MemberPeers | None = None  # the member's `SimPeers`, which responds to its peers' requests
         self._random = random.Random(f"{seed} {name}")
         self._skew_s = self._random.uniform(-0.5, 0.5)
         self._seed = seed
@@ -158,10 +166,11 @@ class Machine:
         return self.endpoint is not None
 
     def start(self) -> None:
-        """Start a new process."""
+        """Start a new process, unless one runs or the machine must stay down."""
         if self.process is not None or self.is_removed or self.is_lost or self.is_held:
             return
         self.start_count += 1
+        # `volume.failed` says that a disk error was injected since the last start, which excuses an exit.
         self.is_off = self.volume.failed = False
         process = Process(self.world.timeline, f"{self.name}.{self.start_count}")
         process.drift(self.clock_rate)
@@ -191,26 +200,29 @@ class Machine:
                 return
             initial_cluster, existing = cluster
             config = replace(config, initial_cluster=initial_cluster)
-        joint = SimPeers(self)
+        peers = SimPeers(self)
         endpoint = Endpoint(process, budgets_of(config).clients)
         try:
-            member = SimMember(self, config, env, endpoint, failed=failed, existing=existing, peers=joint)
+            member = SimMember(self, config, env, endpoint, failed=failed, existing=existing, peers=peers)
         except (StartError, StorageError) as error:
             failed(error)
             return
-        # The data is small, but is spread over many event-loop iterations.
+        # Simulated data is small. Tiny slices make it take the paths that large data takes in production. First,
+        # snapshots are exchanged and v2 trees are saved over many event-loop iterations.
         member.exchange.at_once = member.tree_saves.at_once = SNAPSHOT_SLICE
         # Deleting the keys of a range or lease takes simulated time, so that other events can interleave with it.
         member.applier.long_writes.keys_min = member.applier.long_writes.at_once = 1
+        # The watch events of one revision, and the expiry of v2 keys, are also split into slices.
         member.store.watchers.events_at_once = 3
         member.applier.cluster.expired_at_once = 1
         member.driver.steps.pause_s = APPLY_PAUSE_S
-        self.member, self.joint = member, joint
+        self.member, self.joint = member, peers
         register_services(endpoint.server, member.service)
+        # `plant` inserts a deliberate bug (planted_bugs.py), to show that the checkers find it.
         if self.world.plant is not None:
             self.world.plant(self.world, self, member)
         if config.initial_corrupt_check and not member.booted.is_new:
-            process.create_task(self._check_and_start(process, endpoint, member, joint))
+            process.create_task(self._check_and_start(process, endpoint, member, peers))
         else:
             member.start(lambda: self._serve(process, endpoint))
 
@@ -233,7 +245,7 @@ class Machine:
             self.endpoint = self._responding = endpoint
             self.world.note("serving", self.name)
 
-    # Ends.
+    # The ways in which a process ends.
 
     def _failing(self, process: Process) -> Callable[[BaseException], None]:
         """Return the callback for a fatal error of this process. Only an injected disk error is not a violation."""
@@ -266,7 +278,7 @@ class Machine:
         self.kill()
 
     def _cut(self) -> None:
-        """End the process or the power at the disk operation that was chosen for it."""
+        """Kill the process or cut the power. The disk calls this during the operation that was chosen for a crash."""
         if self._random.random() < 0.3:
             self.kill()
         else:
@@ -274,7 +286,7 @@ class Machine:
         self.world.on_failure(self)
 
     def kill(self) -> None:
-        """End the process now. Its writes are kept."""
+        """End the process now, and break off its clients' open calls. Its writes are kept, even if not synced."""
         process, self.process = self.process, None
         if process is None:
             return
@@ -296,8 +308,8 @@ class Machine:
 
     def stop(self) -> None:
         """Ask the process to shut down, like SIGTERM."""
-        process, member, joint = self.process, self.member, self.joint
-        if process is None or member is None or joint is None:
+        process, member, peers = self.process, self.member, self.joint
+        if process is None or member is None or peers is None:
             return
         self.world.note("stop", self.name)
         self.endpoint = None
@@ -305,8 +317,8 @@ class Machine:
         async def end() -> None:
             try:
                 await member.stop()
-                joint.stop()
-            except Dead:
+                peers.stop()
+            except Dead:  # the process was killed meanwhile
                 return
             except Exception as error:
                 self._failing(process)(error)

@@ -121,6 +121,19 @@ class _Record(NamedTuple):
 
 
 _Records = dict[str, list[_Record]]
+"""The scripts' lines by their kind. A kind without lines gives an empty list.
+
+    begin, end        the work on a path has begun, and has ended
+    file, directory   a candidate; a directory is listed by a path below it that begins with `/snap`
+    own, began        the times of the member's present files, and the birth of its WAL directory
+    name, many        a path whose name cannot be handled; a place with too many candidates
+    job               a backup job is enabled
+    moved             data that a repair may have moved aside
+    member            a member's JSON, in place of the path
+    writer, trusted   the owner and mode of something that controls a path; the IDs that are trusted
+
+`_examine` describes the kinds of content.
+"""
 
 
 def list_copies(host: MemberHost, *, with_temporary_files: bool = False) -> HostListing:
@@ -139,6 +152,7 @@ def list_copies(host: MemberHost, *, with_temporary_files: bool = False) -> Host
     skipped += [Skipped(record.path, SkipReason.NAME) for record in listed["name"]]
     skipped += [Skipped(posixpath.dirname(file.path), SkipReason.TOO_MANY) for file in surplus]
     skipped += [Skipped(record.path, SkipReason.TOO_MANY) for record in listed["many"]]
+    # `skipped` so far has the paths that were not selected or could not be listed. Now read the selected ones.
     examined = _examine(host, 2 * _PLACE_S, selected) if selected else HostListing()
     return replace(
         examined,
@@ -253,6 +267,7 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
     directories, snapshots = [], []
     for found in selected:
         writers = [record.detail for record in records["writer"] if record.path == found.path]
+        # `owner` describes an untrusted user who could have written the file, and is empty if there is none.
         owner = _other_writer(writers, records["trusted"])
         file, content = replace(found, is_trusted=not owner, owner=owner), contents.get(found.path)
         if file.path not in finished:
@@ -273,6 +288,7 @@ def _examine(host: MemberHost, deadline_s: int, selected: Sequence[StoredFile]) 
 
 
 def _ordered(files: Iterable[StoredFile]) -> tuple[StoredFile, ...]:
+    """Sort the trusted files first, and the newest first within each group."""
     return tuple(sorted(files, key=lambda file: (file.is_trusted, file.written_at, file.path), reverse=True))
 
 
@@ -315,15 +331,23 @@ def fetch_log(ssh: str, wal_dir: str, directory: str) -> None:
 
 
 def _fetch(machine: Machine, path: str, directory: str, below: str) -> str:
-    """Returns the local path. The files of a directory go into the subdirectory `below`."""
+    """Copy a host's file or directory into the local `directory`, and return the local path.
+
+    The files of a directory go into the subdirectory `below`: `member` for a member's data, whose log is then in `wal`,
+    or empty if the directory is the log itself.
+    """
     real_path, *sizes = machine.run(_SCRIPT.call("measure_copy", path)).split("\n")
     size_bytes = sum(int(size) for size in sizes if size.isdecimal())
     require_space(directory, size_bytes)
     with stage("progress.fetch", size_bytes) as advance:
+        # The script marks a directory with a slash at its end.
         if not real_path.endswith("/"):
             machine.fetch(_SCRIPT.call("pack_copy", real_path), directory, is_trusted=False, advance=advance)
             return os.path.join(directory, posixpath.basename(real_path))
-        local, to_log = os.path.join(directory, below), "wal" if below else ""
-        with fetching_last_segment(machine, real_path + to_log, os.path.join(local, to_log)) as omitted:
+        local, log_subdirectory = os.path.join(directory, below), "wal" if below else ""
+        # The log's last segment is transferred separately, so the archive leaves out that file, `omitted`.
+        with fetching_last_segment(
+            machine, real_path + log_subdirectory, os.path.join(local, log_subdirectory)
+        ) as omitted:
             machine.fetch(_SCRIPT.call("pack_copy", real_path, omitted), local, is_trusted=False, advance=advance)
     return local

@@ -1,4 +1,9 @@
-"""The objects that `k8s undo` chooses. old_keys.py checks and writes them."""
+"""The objects that `k8s undo` chooses. old_keys.py checks and writes them.
+
+`old` is the state from which objects return. In a `Difference`, `old` is the key in that state and `new` the key in the
+live cluster; None means absent. A *claim* is a PersistentVolumeClaim. `layout` says which keys hold which kinds of
+objects. Keys are loaded in pages of PART_KEYS.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +27,21 @@ from balsad.client.messages import KeyValue
 
 
 class Undo(PagedSelection):
-    """The objects that are missing or only terminating, but not those that were changed or recreated."""
+    """The objects that are missing or only terminating, but not those that were changed or recreated.
+
+    `OldKeys` calls `differences` for the plan, then `before_writing`, and then `read_again` for each page that it
+    writes. `keys` are the candidates that the command has selected.
+    """
 
     def __init__(self, client: Client, source: VerifiedState, keys: Sequence[bytes], layout: ObjectLayout) -> None:
-        super().__init__(source, b"", layout)
+        super().__init__(source, b"", layout)  # no common prefix is required
         self.existing: list[bytes] = []
         """The objects that stay as they are. Events are not among them: controllers keep counting those up."""
         self._client = client
         self._keys = sorted(keys)
 
     async def differences(self) -> AsyncIterator[Difference]:
+        """Yield the candidates that must return. Those that differ in another way are added to `existing`."""
         await self._index()
         for start in range(0, len(self._keys), PART_KEYS):
             async for change in await self._compare(self._keys[start : start + PART_KEYS]):
@@ -41,7 +51,10 @@ class Undo(PagedSelection):
                     self.existing.append(change.key)
 
     async def read_again(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
-        """It compares again, because Kubernetes keeps rewriting the status of a terminating namespace."""
+        """Yield those of `keys` that must still return.
+
+        They are compared again, because Kubernetes keeps rewriting the status of a terminating namespace.
+        """
         async for change in await self._compare(keys):
             if _is_deletion(change):
                 yield change
@@ -50,10 +63,11 @@ class Undo(PagedSelection):
         await self._index()
 
     async def _compare(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
+        """Compare these keys with the cluster as it is now. `LiveState.at` needs some key that the user may read."""
         return differences(self.old, await LiveState.at(self._client, keys[0]), keys)
 
     async def _index(self) -> None:
-        """Let one pass over a file serve all pages."""
+        """If the old state is a file, index all candidates now, so that one pass over the file serves all pages."""
         if isinstance(self.old, FileState):
             await self.old.keys(common_start(self._keys))
 
@@ -65,6 +79,7 @@ async def missing_claims(client: Client, old: State, layout: ObjectLayout, key: 
     links = read_links((await old.load([key]))[key].value)
     claims = await ClaimIndex(old, layout).claims_of(key, links)
     present = await (await LiveState.at(client, key)).load([key, *claims])
+    # A StatefulSet that still exists gets no claims back.
     return [] if key in present else [claim for claim in claims if claim not in present]
 
 
@@ -72,8 +87,10 @@ async def missing_dependents(client: Client, old: State, layout: ObjectLayout, o
     """The objects that these ones owned, directly or not, and that the cluster lacks. Encrypted ones show no owner."""
     root = below(layout.roots[0])
     present = await (await LiveState.at(client, root)).keys(root)
+    # Kinds that Kubernetes itself creates and replaces (`is_maintained`) are left out.
     absent = [key for key in await old.keys(root) if key not in present and not layout.is_maintained(key)]
     keys = sorted({*owners, *absent})
+    # Objects refer to their owners by UID. `uids` maps a key to its UID, and `dependents` a UID to the keys it owns.
     uids, dependents = dict[bytes, str | None](), dict[str | None, list[bytes]]()
     for start in range(0, len(keys), PART_KEYS):
         for key, kv in (await old.load(keys[start : start + PART_KEYS])).items():
@@ -82,7 +99,7 @@ async def missing_dependents(client: Client, old: State, layout: ObjectLayout, o
                 for owner in links.owners:
                     dependents.setdefault(owner.uid, []).append(key)
     found = list(owners)
-    for key in found:  # it grows meanwhile
+    for key in found:  # Breadth first: the loop also visits the keys that it appends.
         found += dependents.pop(uids.get(key), ())
     return sorted(set(found).difference(owners))
 
@@ -97,6 +114,7 @@ def _is_deletion(change: Difference) -> bool:
 
 
 def _is_freed(old: KeyValue, new: KeyValue) -> bool:
+    """Whether the live object is exactly the old one without the finalizers of its controllers."""
     try:
         return new.value == without_foreign_finalizers(old.value)
     except UnreadableValueError:

@@ -6,6 +6,8 @@ trace                          after 100 ms: the time spent reading keys, apart 
 
 A line is JSON, or has --log-format=console, or is etcd 3.4's plain text, which has only the first kind.
 Only prefixes, addresses and numbers are kept: the lines can contain tokens.
+
+A `Load` has sums of requests, bytes and seconds. A `LoadTable` adds them up by name, in its `rows`.
 """
 
 from __future__ import annotations
@@ -24,18 +26,26 @@ from balsad.base.load import NAME_BYTES_MAX, PROBE_KEY, Load, LoadTable, prefix_
 PERIOD_S: Final = 60.0
 """How far back the sampler reads a log."""
 LINE_PATTERN: Final = "request stats|took too long|range_begin"
+"""Selects the three kinds of lines. Only the traces of reads have `range_begin`."""
 _KEY: Final = re.compile(r'\bkey: ?"((?:[^"\\]|\\[0-3][0-7]{2}|\\x[0-9a-f]{2}|\\[nrt"\'\\])*)"')
+"""A key in protobuf's text format, with its escapes."""
 _PROBE: Final = re.compile(rf'key: ?"{PROBE_KEY}"|\{{range_begin:{PROBE_KEY};')
 """balsadm's own reads."""
 _WRITE: Final = re.compile(r"\b(?:request_)?(?:put|delete_range): ?[<{]")
 _READ_STEP: Final = re.compile(r"'(?:range keys|count revisions|filter and sort)[^']*'.*\(duration: ([^)]+)\)")
+"""A step of a trace that reads keys, with its duration."""
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _PLAIN_LINE: Final = re.compile(r'[^"]*?(read-only (?:range )?)?request (".*") with result (".*") took too long')
+"""etcd 3.4's line. Groups: the mark of a read, the request, and the response."""
 
 
 class SlowLog:
+    """The slow requests in a piece of a member's log, summed by key prefix and by client."""
+
     def __init__(self, text: str, since: float = 0.0, zone: tzinfo | None = UTC) -> None:
         """Other lines are ignored, and so are those before the Unix time `since`. `zone` is for times without one."""
+        # By prefix: `_applied` has the lines `apply request took too long`, `_served` the lines `request stats`, and
+        # `_traced` the traces. `_clients` has `request stats` by the client's address.
         self._applied, self._served, self._traced, self._clients = (LoadTable() for _ in range(4))
         for line in text.splitlines():
             if re.search(LINE_PATTERN, line):
@@ -49,7 +59,11 @@ class SlowLog:
 
     @property
     def prefixes(self) -> dict[str, Load]:
-        """A request may have lines of both kinds, so they are not added up."""
+        """The load by prefix.
+
+        One request may be in both `_applied` and `_served`, so each field is the larger of the two, not their sum. The
+        traces add only the time of the reads, and only for prefixes that are in one of those tables.
+        """
         applied, served = self._applied.rows, self._served.rows
         rows = {
             name: Load(*map(max, applied.get(name, Load()).values(), served.get(name, Load()).values()))
@@ -58,6 +72,7 @@ class SlowLog:
         return total([rows, {name: load for name, load in self._traced.rows.items() if name in rows}])
 
     def _add(self, entry: dict[str, Any]) -> None:
+        """Add one log entry to the tables for its kind, unless it is about balsadm's own read."""
         if any(_PROBE.match(str(entry.get(field, ""))) for field in ("request content", "request", "detail")):
             return
         if entry["msg"] == "request stats":
@@ -72,7 +87,7 @@ class SlowLog:
             if "read-only" in entry["prefix"]:
                 load = Load(reads=1, read_bytes=_sum_of("size", entry["response"]))
             self._applied.add(_prefix(entry["request"]), load)
-        elif match := re.search(r"range_begin:(.*?); ", entry["detail"]):
+        elif match := re.search(r"range_begin:(.*?); ", entry["detail"]):  # a trace
             steps = filter(None, map(_READ_STEP.search, entry["steps"]))
             seconds = sum(parse_duration(step[1]) for step in steps) / 1e9
             self._traced.add(prefix_of(match[1].encode()), Load(read_s=seconds))
@@ -100,12 +115,16 @@ def _parse_entry(line: str) -> dict[str, Any]:
             "response": response,
         }
     start = line.index("{")
+    # In the console format the message precedes the JSON fields. A JSON line has its own `msg`, which wins.
     console_message = re.split(r"\t| {2,}", line[:start].rstrip())[-1]  # journalctl expands tabs
     return {"msg": console_message, **json.loads(line[start:])}
 
 
 def _prefix(request: str) -> str:
-    """Of the first key that a request in protobuf's text format writes, or else reads. Raises ValueError."""
+    """Return the prefix of the first key that a request writes, or else reads. Raises ValueError.
+
+    The request is in protobuf's text format, whose escapes stand for bytes.
+    """
     write = _WRITE.search(request)
     match = _KEY.search(request, write.start() if write else 0)
     if match is None:
@@ -114,4 +133,5 @@ def _prefix(request: str) -> str:
 
 
 def _sum_of(field: str, text: str) -> int:
+    """Add up the numbers in all occurrences of `FIELD:NUMBER` in a text."""
     return sum(map(int, re.findall(rf"\b{field}: ?(\d{{1,12}})", text)))

@@ -147,6 +147,7 @@ class PastStates:
 
 
 async def _run_in_thread(lock: asyncio.Lock, query: Callable[[], T]) -> T:
+    """Run `query` off the event loop, after the earlier queries that share `lock`."""
     async with lock:
         return await asyncio.to_thread(query)
 

@@ -59,6 +59,7 @@ async def page(visit: Visit) -> Page:
 
 
 def _require_preview(visit: Visit, plan_id: str) -> Preview:
+    """Return the visitor's preview with this ID. Raises Problem if it is gone, or no longer has its plan."""
     preview = visit.visitor.plans.get(plan_id)
     if preview is None or preview.plan is None:
         raise Problem("ui-no-plan", code=REFUSED)
@@ -66,7 +67,11 @@ def _require_preview(visit: Visit, plan_id: str) -> Preview:
 
 
 class _PageRollback(Rollback):
-    """A rollback that records the values it would replace. For one object, it takes the version before a deletion."""
+    """A rollback that records the values it would replace. For one object, it takes the version before a deletion.
+
+    From the base class: `old` is the state to restore, `prefix` the key itself unless `is_prefix`, `_undone` the kinds
+    of changes to undo, and `_until` the later state whose changes are the last to be undone, or None.
+    """
 
     def __init__(
         self,
@@ -91,9 +96,9 @@ class _PageRollback(Rollback):
         In each, `old` is the version to restore, and `new` the one that it replaces.
         """
         size_bytes = 0
-        # A single object that was already terminating is restored to its version before that. With `until`, the base
-        # class must first decide whether the key is restored at all, so an undone deletion gets that version in the
-        # loop.
+        # A single object that was already terminating is restored to its version before that (`earlier`). With `until`,
+        # the base class must first decide whether the key is restored at all. If it undoes the key's deletion, the loop
+        # then substitutes that version (`intact`).
         earlier = None if self.is_prefix or self._until else await self._before_deletion()
         changes = super().differences() if earlier is None else _single(earlier)
         async for change in changes:
@@ -172,6 +177,8 @@ def preview_page(visit: Visit, preview: Preview, plan_id: str, name_error: str =
     """What a plan would write, and the form that confirms it."""
     texts, plan, pager = visit.texts, preview.plan, Pager.of(visit)
     title, summary = texts("ui.edit"), None
+    # The keys by what happens to them: `missing` ones are created again, `changed` ones overwritten, and `deleted` ones
+    # removed. The summary calls the last kind `added`, because they were added since the old state.
     kinds: dict[str, Sequence[bytes]] = {"changed": [plan.key]} if isinstance(plan, KeyWrite) else {}
     if isinstance(plan, OldKeys):
         title = texts(
@@ -196,6 +203,7 @@ def preview_page(visit: Visit, preview: Preview, plan_id: str, name_error: str =
 
 
 def _findings(texts: Texts, findings: Iterable[Finding]) -> list[Markup]:
+    """Render each finding as a notice, with its remedy."""
     notices = []
     for finding in findings:
         text, remedy = texts.finding(finding.id, finding.about, finding.facts), texts.command(finding.remedy)
@@ -232,9 +240,10 @@ def _row(visit: Visit, preview: Preview, key: bytes, kind: str, *, is_open: bool
 def _confirmation_form(visit: Visit, preview: Preview, plan_id: str, name_error: str) -> Markup:
     """Render the field for the cluster's name, and a button that says how many keys are written and deleted."""
     texts, plan = visit.texts, preview.plan
-    puts, deletes, parts = 1, 0, 1
+    puts, deletes, transactions = 1, 0, 1
     if isinstance(plan, OldKeys):
-        puts, deletes, parts = len(plan.missing) + len(plan.changed), len(plan.deleted), plan.transaction_count
+        puts, deletes, transactions = len(plan.missing) + len(plan.changed), len(plan.deleted), plan.transaction_count
+    # The button's text is `ui.do.` with `write`, `delete` or `both`, and with `-one` for a single key.
     action = "write"
     if deletes:
         action = "both" if puts else "delete"
@@ -251,7 +260,7 @@ def _confirmation_form(visit: Visit, preview: Preview, plan_id: str, name_error:
             action="/rollback",
             class_="tools",
         ),
-        sub(texts("ui.rollback.parts", count=grouped(parts))) if parts > 1 else None,
+        sub(texts("ui.rollback.parts", count=grouped(transactions))) if transactions > 1 else None,
     )
 
 
@@ -337,6 +346,9 @@ def _result(texts: Texts, preview: Preview, keys: OldKeys, failure: Problem | No
 
     `failure` is the error that interrupted it, if any.
     """
+    # In the outcome, `changed` keys were skipped because a client has changed them since the plan, and `unconfirmed`
+    # ones may or may not have been written. `undo` is the rollback that would undo these writes; unless it `is_exact`,
+    # it may also undo what clients wrote meanwhile.
     outcome, undo = keys.outcome, keys.undo
     is_complete = failure is None and not outcome.has_gaps
     conflicts = None
@@ -385,6 +397,7 @@ def _result(texts: Texts, preview: Preview, keys: OldKeys, failure: Problem | No
 
 
 def _links(texts: Texts, preview: Preview, undo: str | None) -> Markup:
+    """Render the link to the written keys, and the `undo` link if there is one."""
     target = link("/keys", prefix=preview.name) if preview.is_prefix else link("/key", key=preview.name)
     undo_part = None if undo is None else join(" · ", tag("a", texts("ui.undo"), href=undo))
     return tag("p", tag("a", texts("ui.view-result"), href=target), undo_part)

@@ -26,6 +26,9 @@ A thread that has done its work delivers the message's `responses`: to node.step
 to queue, and the additional messages take half as much time again in raft.
 
 Source: raft's RawNode, doc.go.
+
+*Unstable* entries are those that are not on disk yet. Those before `unstable.offset_in_progress` were already handed
+out in a Ready. `raft.messages_after_append` may be delivered only once that Ready is saved.
 """
 
 from __future__ import annotations
@@ -92,14 +95,15 @@ class RawNode:
     def __init__(self, config: Config) -> None:
         raft = Raft(config)
         self.raft = raft
-        # State in the last Ready.
+        # The state as of the last Ready. The next one has a SoftState or a HardState only if that has changed.
         self._lead = raft.lead
         self._role = raft.role
         self._term = raft.term
         self._vote = raft.vote
         self._commit = raft.log.committed
-        # Facts that hold once the present Ready is saved: our own votes, the term, our own ack, the last entry and the
-        # snapshot.
+        # What `advance` gives to raft once the present Ready is saved; None if there is nothing. In order: this node's
+        # votes for itself, the term, its acknowledgement of its own entries (0 for none), the last unstable entry, and
+        # the snapshot.
         self._held: tuple[list[Message], int, int, Entry | None, Snapshot | None] | None = None
 
     def bootstrap(self, peers: list[tuple[int, bytes]]) -> None:
@@ -262,6 +266,7 @@ class RawNode:
         unstable = log.unstable
 
         entries = unstable.next_entries()
+        # With synchronous writes, committed entries are handed out even if unstable: the caller saves them first.
         committed = log.next_committed(not raft.is_async)
         snapshot = unstable.next_snapshot() if unstable.snapshot is not None else None
         messages = raft.messages
@@ -286,7 +291,7 @@ class RawNode:
             self._vote = raft.vote
             self._commit = log.committed
             hard_state = HardState(raft.term, raft.vote, log.committed)
-        elif log.committed != self._commit:
+        elif log.committed != self._commit:  # a new commit index alone needs no sync
             self._commit = log.committed
             hard_state = HardState(raft.term, raft.vote, log.committed)
 
@@ -294,6 +299,7 @@ class RawNode:
             self._hand_to_threads(messages, entries, committed, hard_state, snapshot)
         else:
             self._hold_for_advance(messages, committed, snapshot)
+        # Record what this Ready hands out, so that the next one does not repeat it.
         unstable.accept_in_progress()
         if committed:
             size = entries_size(committed) if raft.is_async else 0
@@ -332,7 +338,7 @@ class RawNode:
             raft.own_appended(own_ack, term)
         if last is not None:
             raft.storage_appended(term, last.index, last.term, snapshot)
-        elif snapshot is not None:
+        elif snapshot is not None:  # only a snapshot was saved, so the entry's index and term are 0
             raft.storage_appended(term, 0, 0, snapshot)
         if ready.committed_entries:
             raft.storage_applied(ready.committed_entries)

@@ -1,6 +1,7 @@
 """Base of a server's HTTP/2 connection: output, queues, budgets, timers, close.
 
-`Http2Control` adds the control frames to it, and `Http2Connection` the parser and the requests.
+`Http2Control` adds the control frames to it, and `Http2Connection` the parser and the requests. `sink` is the socket's
+transport. The `intake` counts all connections' incomplete requests against the budget, and throttles or narrows them.
 
 preface ──> first SETTINGS ──> open ──(drain)──> draining ──(last stream ends)──> closed
                                 └──(protocol error, flood, stall)──> closed
@@ -38,9 +39,7 @@ TIME_SLICE_S_MAX: Final = 0.01
 TIME_SLICE_S_MIN: Final = 0.001
 """Several busy connections share the time; each gets at least this much."""
 READ_S_MAX: Final = 0.002
-"""After a longer read a connection pauses for one iteration: the event loop reads up to 32 times in a row from one
-client.
-"""
+"""After a longer read a connection pauses for one iteration, or the loop would read it up to 32 times in a row."""
 CLOCK_CHECK_FRAMES_MIN: Final = 4
 CLOCK_CHECK_FRAMES_MAX: Final = 256
 # Bytes of responses that may gather during a read; then they are written, and the socket may turn out to be full.
@@ -157,32 +156,27 @@ class Http2Base:
         self.state = AWAITING_PREFACE
         self.buffered = b""
         self.out: list[Any] = []  # frames for the next `flush`
-        self.out_is_large = False
-        """Whether `out` has pieces that are too large to copy."""
+        self.out_is_large = False  # whether `out` has pieces that are too large to copy
         self.plain_sink = sink if isinstance(sink, PlainSink) else None
         self.is_dirty = False  # whether a `flush` is due or running
         self.in_batch = False  # whether received frames are being processed
-        self.is_waiting = False
-        """Whether received frames wait for the next loop iteration."""
+        self.is_waiting = False  # whether received frames wait for the next loop iteration (unrelated to `waiting`)
         self.stride = CLOCK_CHECK_FRAMES_MIN  # frames between two checks of the time slice
         self.paused = False  # whether the socket is full
         self.streams: dict[int, Stream] = {}
-        # Streams with bytes to send: with an open window, and without.
-        self.waiting: dict[int, Stream] = {}
-        self.blocked: dict[int, Stream] = {}
+        self.waiting: dict[int, Stream] = {}  # streams with bytes to send and an open window
+        self.blocked: dict[int, Stream] = {}  # streams with bytes to send and no window
         self.queued_bytes = 0  # unsent bytes in the queues of the streams
         self.partial_bytes = 0  # bytes of incomplete messages and deferred calls
         self.overhead_bytes = 0
         """Bytes of large or incomplete header blocks, and `socket_bytes`."""
-        self.socket_bytes = 0
-        """Bytes in the event loop's write buffer when the socket became full."""
+        self.socket_bytes = 0  # bytes in the event loop's write buffer when the socket became full
         self.large_headers: dict[int, int] = {}
         """Sizes of large header lists by stream id. Streams that have ended are removed lazily."""
         self.send_window = WINDOW_DEFAULT
         self.recv_used = 0  # bytes received since the last WINDOW_UPDATE of the connection
         self.peer_initial_window = WINDOW_DEFAULT
-        # Limit of how far a stream's window is above the initial one.
-        self.surplus_max = 0
+        self.surplus_max = 0  # the most by which any stream's send window has exceeded the initial one
         self.fast_response_bytes_max = FRAME_SIZE_MAX
         self.peer_header_list_max = WINDOW_MAX
         self.last_stream_id = 0
@@ -270,7 +264,7 @@ class Http2Base:
             if not self.is_throttled:
                 self.sink.resume_reading()
             if not self.in_batch:
-                self.data_received(b"")
+                self.data_received(b"")  # continues with the frames in `buffered`
 
     def data_received(self, data: bytes) -> None:
         raise NotImplementedError
@@ -366,7 +360,7 @@ class Http2Base:
             self.mark()
 
     def can_queue(self) -> bool:
-        """Whether another response may be queued. With too many, further calls are deferred."""
+        """Whether the connection is open. With too many queued bytes it also becomes backlogged, which defers calls."""
         self.server.check_budget()
         if self.queued_bytes > self._backlog_bytes_max():
             self.is_backlogged = True
@@ -415,8 +409,7 @@ class Http2Base:
         if self.state < OPEN:
             self.close()
             return
-        # Requests that the client sends before it reads this are still served: the response to the ping comes after
-        # them.
+        # Requests that the client sends before it reads this are still served: the ping's response comes after them.
         self.out.append(frames.goaway(STREAM_ID_MAX, frames.NO_ERROR, b"") + frames.ping(DRAIN_PING))
         self.mark()
 
@@ -457,13 +450,16 @@ class Http2Base:
 
     @property
     def sent_bytes(self) -> int:
+        """A count that changes whenever the client reads queued data."""
         return self.pumped_bytes - (self.sink.get_write_buffer_size() if self.paused else 0)
 
     @property
     def awaits_server(self) -> bool:
+        """Whether only the server, and not the client's own unread responses, keeps the client from sending."""
         return (self.is_throttled or bool(self.starved)) and not self.paused and not self.deferred
 
     def unsent_bytes(self, counted: set[int]) -> int:
+        """The memory of unsent responses, except shared buffers whose ids are in `counted`, to which it adds."""
         streams = {**self.waiting, **self.blocked}.values()
         return self.socket_bytes + sum([stream.unsent_bytes(counted) for stream in streams])
 
@@ -555,6 +551,7 @@ class Http2Base:
         self.out.append(frames.rst_stream(stream_id, frames.REFUSED_STREAM))
 
     def _count_received(self, size: int) -> None:
+        """Count received bytes, and refill the connection's window once half is used. Raises: Http2Error."""
         self.recv_used += size
         if self.recv_used > CONNECTION_WINDOW >> 1:
             if self.recv_used > CONNECTION_WINDOW:
@@ -582,6 +579,7 @@ class Http2Base:
         self.forget(stream)
 
     def _drop_stream(self, stream: Stream, code: int) -> None:
+        """Reset a stream with this error code, which counts as a nuisance."""
         self._count_nuisance()
         self._remove(stream)
         self.out.append(frames.rst_stream(stream.stream_id, code))

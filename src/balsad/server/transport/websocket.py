@@ -56,6 +56,7 @@ def handshake_error(request: HttpRequest) -> str:
 
 
 def _close_code(status: int) -> CloseCode:
+    """Return the WebSocket close code that stands for an HTTP status."""
     if status < 400:
         return CloseCode.NORMAL_CLOSURE
     if status in (408, 429, 503, 504):
@@ -64,7 +65,15 @@ def _close_code(status: int) -> CloseCode:
 
 
 class WebSocket(Http1Response):
-    """One WebSocket. The connection calls `read` for its input, and the handler uses it as an `HttpResponder`."""
+    """One WebSocket. The connection calls `read` for its input, and the handler uses it as an `HttpResponder`.
+
+    Input moves from `connection.buffered` through `_protocol`, which parses frames and keeps an incomplete one in
+    `reader.buffer`, to `_received`. `_deliver` passes the complete messages there to the handler.
+
+    From the base class: `closed` means that the handler's response has ended, although the closing handshake may still
+    be running. `admit` waits for an admission slot, and `release` frees it. `lost` ends the response because the
+    connection is gone, and `detach` drops the handler's callbacks.
+    """
 
     def __init__(self, request: HttpRequest, subprotocol: str, on_data: Callable[[HttpRequest], None]) -> None:
         """Accept a request without a `handshake_error`, in place of its responder.
@@ -73,9 +82,9 @@ class WebSocket(Http1Response):
         """
         connection: Http1Connection | None = request.connection
         assert connection is not None and connection.answer is not None
-        connection.answer.release()
+        connection.answer.release()  # the admission slot of the ordinary response, which this object replaces
         super().__init__(connection, RequestHead("GET", request.target, "HTTP/1.1", {}))
-        self.started = self.is_endless = True
+        self.started = self.is_endless = True  # no HTTP head follows, and a shutdown does not wait for the end
         self._request = request
         self._on_data: Callable[[HttpRequest], None] | None = on_data
         self._protocol = Protocol(Side.SERVER, max_size=connection.limits.http_body_bytes_max, logger=_frame_log)
@@ -103,11 +112,13 @@ class WebSocket(Http1Response):
 
     def read(self) -> bool:
         """Read a piece of the connection's input; returns whether more may be read."""
+        # Backpressure: the handler is busy, and the next message is already complete.
         if self._is_busy and self._complete_bytes and not self.closed:
             return False
         connection, protocol = self.connection, self._protocol
         data = connection.buffered
-        # Within a large frame there is nothing to parse.
+        # A large frame is incomplete if the library has buffered much. There is nothing to parse within it, so the
+        # piece grows with that buffer, up to 16 times.
         size = max(_PIECE_BYTES, min(len(protocol.reader.buffer), 16 * _PIECE_BYTES))
         connection.buffered = data[size:]
         protocol.receive_data(data[:size])
@@ -118,7 +129,7 @@ class WebSocket(Http1Response):
                     self._received += b"\n"
                     self._complete_bytes = len(self._received)
         self._send_frames()
-        if protocol.eof_sent:
+        if protocol.eof_sent:  # the library asks to close the connection
             self._disconnect()
             return False
         self._deliver()
@@ -147,6 +158,7 @@ class WebSocket(Http1Response):
             del self._received[: self._complete_bytes]
             self._complete_bytes = 0
         held_bytes = len(self._received) + len(self._protocol.reader.buffer)
+        # `framed_bytes` is what is charged now, and `count_framed` takes the change.
         self.connection.count_framed(held_bytes - self.connection.framed_bytes)
         if body and self._on_data is not None:
             self._is_busy = True
@@ -164,7 +176,7 @@ class WebSocket(Http1Response):
         if sent is not None and sent.code == CloseCode.MESSAGE_TOO_BIG:
             maximum = connection.limits.http_body_bytes_max
             connection.server.limit_log.exceeded(Limit.HTTP_SIZE, maximum, connection.peer_address)
-        connection.linger(_FAILURE_LINGER_S)
+        connection.linger(_FAILURE_LINGER_S)  # keeps dropping input, so that the client can read the close frame
 
     def lost(self, why: str) -> None:
         super().lost(why)
@@ -205,6 +217,7 @@ class WebSocket(Http1Response):
         self._send_frames()
 
     def end(self) -> None:
+        """Complete the last message, and begin the closing handshake with `close_code`."""
         if self._is_in_message:
             self.write(b"\n")
         self.release()
@@ -216,5 +229,6 @@ class WebSocket(Http1Response):
             self.connection.read_later()
 
     def _send_frames(self) -> None:
+        """Write the frames that the library has queued, including its own responses to pings and close frames."""
         if data := b"".join(self._protocol.data_to_send()):
             self.connection.send(data)

@@ -8,6 +8,10 @@ timelines/ID/name-HEX                    an empty file: an archiver continued an
 
 An *anchor* has digests of a timeline's last revisions, by which a cluster proves that it continues the timeline. A
 *mark* is the file in which an archiver records the anchor of the last revision that it stored.
+
+An *observation* says which revision and state of authentication the cluster had at a time, and a *delay* that changes
+were made at unknown times in a period. A directory is in `archive.skipped` if the listing has left out segments that
+have piled up. Rows of a *summary* then stand in for them, as segments of size 0 (listing.py).
 """
 
 from __future__ import annotations
@@ -64,7 +68,7 @@ _NEW_BACKUPS_MAX: Final = 2
 def load_catalog(archive: Archive) -> Catalog:
     """Read the catalog: one listing, and one request for each small file that is not cached."""
     target = archive.target
-    archive.damaged = []
+    archive.damaged = []  # reading the backups refills it with the names of those whose manifests are damaged
     items = list_needed(archive)
     entries = _entries(items)
     backups = _read_backups(archive, items, entries)
@@ -87,6 +91,7 @@ def load_catalog(archive: Archive) -> Catalog:
                 entry if entry.name in backup_names else _read_entry(archive, timeline_id, entry)
                 for entry in entries.get(timeline_id, ())
             ),
+            # Sequence 0 is data from before timelines existed, which never had a record.
             is_record_missing=stored.timeline.sequence not in (0, *record_numbers),
             observations=tuple(record for record in observed[timeline_id] if isinstance(record, Observation)),
             delays=tuple(record for record in observed[timeline_id] if isinstance(record, Delay)),
@@ -152,25 +157,33 @@ def _read_directories(
 
 
 def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
-    """Apply the records of damaged files to a timeline."""
+    """Remove from a timeline the segments that are recorded as damaged, and list its damaged files.
+
+    `archive.damage.files` has the names of the damaged files of the whole target. One that is neither in the listing
+    nor covered by a summary is ignored.
+    """
     if not archive.damage.files:
         return stored
     directory = f"{SEGMENTS_PREFIX}{stored.timeline.directory}/"
     backups = {backup.name for backup in stored.backups} | {entry.name for entry in stored.entries}
     prefixes = (directory, record_file(stored.timeline.sequence), *(f"{name}/" for name in backups))
-    sizes = {item.name: item.size for item in archive.items if item.name in archive.damage.files}
+    listed_sizes = {item.name: item.size for item in archive.items if item.name in archive.damage.files}
     files = []
     for file in sorted(file for file in archive.damage.files if file.startswith(prefixes)):
-        segment = parse_name(file.removeprefix(directory), sizes.get(file, 0))
-        if file in sizes:
+        segment = parse_name(file.removeprefix(directory), listed_sizes.get(file, 0))
+        if file in listed_sizes:
             files.append(file)
             stored = stored.without((), [segment] if segment else [])
         elif segment and stored.timeline.directory in archive.skipped:
             # A row of a summary stands in for the segment. Only the revisions after the damage remain of it.
-            rows = [row for row in stored.segments if not row.size and row.first <= segment.first <= row.last]
-            rests = [replace(row, first=segment.last + 1) for row in rows if row.last > segment.last]
-            stored = replace(stored, segments=tuple(sorted({*stored.segments, *rests} - set(rows))))
-            if rows:
+            covering_rows = [row for row in stored.segments if not row.size and row.first <= segment.first <= row.last]
+            rows_after_damage = [
+                replace(row, first=segment.last + 1) for row in covering_rows if row.last > segment.last
+            ]
+            stored = replace(
+                stored, segments=tuple(sorted({*stored.segments, *rows_after_damage} - set(covering_rows)))
+            )
+            if covering_rows:
                 files.append(file)
     return replace(stored, damaged_files=tuple(files))
 
@@ -248,13 +261,13 @@ def _settled(archive: Archive, name: str, directory: SegmentDirectory) -> Segmen
         start = segments[-1].first if name in archive.skipped and segments else 0
         earlier = (segment for segment in segments if segment.first < start)
         directory = replace(directory, segments=(*earlier, *ChangeStore(archive.target, name).segments(start)))
-        if start:
+        if start:  # one listing of the end is enough
             break
     return directory
 
 
 def _distrusted(archive: Archive, backups: Sequence[Backup]) -> dict[str, Gap]:
-    """The revisions whose segments were compared with the next full backup and did not match it."""
+    """By the name of a full backup: the revisions before it whose segments were compared with it and did not match."""
 
     def read(backup: Backup) -> tuple[str, Gap] | None:
         verdicts = [file for file in backup.files if file.startswith(CHAIN_VERDICT)]
@@ -297,7 +310,8 @@ def backup_anchor(stored: StoredTimeline) -> Anchor:
 def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
     """The anchor that a cluster must match to continue a timeline."""
     anchors = list(filter(None, [segment_anchor(store, stored), backup_anchor(stored)]))
-    # Of two anchors at one revision, the one with more digests is used.
+    # Of two anchors at one revision, the one with more digests is used: its `first` revision is lower. `index` is a
+    # raft index that the cluster had committed, so the higher one holds.
     newest = max(anchors, key=lambda anchor: (anchor.revision, -anchor.first))
     return replace(newest, index=max(anchor.index for anchor in anchors))
 

@@ -3,6 +3,8 @@
 A *timeline* is one unbroken history of a cluster. An *anchor* has digests of its last stored revisions. A cluster
 continues the timeline if it has the same ID, has not gone back, and delivers the same events for those revisions.
 Otherwise, the functions return a `Break` with the reason.
+
+The *overlap* is a watch over the anchor's revisions. A *position* is a cluster's ID, revision, term and raft index.
 """
 
 from __future__ import annotations

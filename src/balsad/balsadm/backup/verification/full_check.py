@@ -1,4 +1,9 @@
-"""Checks every file that a target retains of a cluster. Only a few parts or one segment are in memory at a time."""
+"""Checks every file that a target retains of a cluster. Only a few parts or one segment are in memory at a time.
+
+`identities` are the secret keys. `Failures` are pairs of a message's ID and its facts. `archive.damage.files` has the
+files that were recorded as damaged, also by earlier runs. Retention may delete a backup during the check, which is no
+damage.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,10 @@ _FORMAT: Final = 1
 def check_history(
     archive: Archive, history: ClusterHistory, identities: Sequence[Any], progress: Callable[[int], object]
 ) -> tuple[Failures, list[Segment]]:
-    """Returns the damage, which is recorded, and the segments that no key opens. Raises Problem if the target fails."""
+    """Check all backups, segments and small files of a cluster. Raises Problem if the target fails.
+
+    Returns the damage, which is also recorded, and the segments that no key opens.
+    """
     failures: Failures = []
     unread: list[Segment] = []
     for stored in history.timelines:
@@ -43,6 +51,7 @@ def check_history(
 def _check_backup(
     archive: Archive, backup: Backup, identities: Sequence[Any], progress: Callable[[int], object]
 ) -> Failures:
+    """Read a full backup without keeping its data, and return its damage, if any."""
     try:
         try:
             archive.read(backup, identities, None, progress)
@@ -52,15 +61,20 @@ def _check_backup(
     except BackupDamaged as problem:
         if isinstance(problem, PartMissing) and problem.facts["part"] in archive.damage.files:
             return []  # The operator has deleted a damaged file.
+        # A backup whose manifest (FILE_NAME) is gone has been removed since the listing.
         has_expired = read_record(archive.target, f"{backup.name}/{FILE_NAME}") is None
         return [] if has_expired else [(problem.id, problem.facts)]
     return []
 
 
 def _damaged_metadata(archive: Archive, history: ClusterHistory) -> list[str]:
-    """Manifests and timeline records were read with the catalog. The other small files are read here."""
+    """Return the names of the damaged small files, and update the records of damage.
+
+    Manifests and timeline records were read with the catalog. The other small files are read here.
+    """
     damaged = {file for file in history.damaged_files if file.endswith(FILE_NAME) or file.startswith("timelines/")}
-    # A backup that the operator has deleted as a whole is no damage, nor is a damaged manifest that is gone.
+    # `lost_backups` are listed in the timeline, but have no readable manifest. That is damage only if other files of
+    # the backup remain, and the manifest was not already recorded as damaged: the operator may delete either.
     directories = {item.name.partition("/")[0] for item in archive.items}
     for stored in history.timelines:
         lost = {f"{entry.name}/{FILE_NAME}" for entry in stored.lost_backups if entry.name in directories}
@@ -75,7 +89,11 @@ def _damaged_metadata(archive: Archive, history: ClusterHistory) -> list[str]:
 
 
 def _small_files(archive: Archive, history: ClusterHistory) -> Iterator[tuple[str, Callable[[bytes], object]]]:
-    """Verdicts, marks and policies, each with a parser that raises ValueError."""
+    """Yield each remaining small file with a parser that raises ValueError.
+
+    They are the verdicts of a backup's verifications, the marks in which an archiver records its last stored revision,
+    and the stored backup policies.
+    """
     for backup in history.backups:
         for file in backup.files:
             if file.endswith(".json") and file != FILE_NAME:
@@ -88,7 +106,7 @@ def _small_files(archive: Archive, history: ClusterHistory) -> Iterator[tuple[st
 
 
 def _is_intact(archive: Archive, file: str, parse: Callable[[bytes], object]) -> bool:
-    """Also true of a file that has expired since the listing."""
+    """Whether a file can be parsed in one of two attempts. Also true if it has expired since the listing."""
     for _ in range(2):  # A faulty transfer is not damage.
         try:
             if (data := read_record(archive.target, file)) is not None:

@@ -1,4 +1,9 @@
-"""Timelines and segments in the output of `backup list` and `backup verify`."""
+"""Timelines and segments in the output of `backup list` and `backup verify`.
+
+A *timeline* is one unbroken history of a cluster. *Segments* are the files with its changes between full backups. In a
+timeline's summary, `ranges` are the spans of revisions that can be restored, and `times` the periods in which any time
+can be restored.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +32,7 @@ from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 
 _RANGES_SHOWN = 3
+"""The most ranges, and the most periods, that a timeline shows without --verbose."""
 
 
 def print_timelines(context: Context, clusters: Sequence[BackupHealth], *, shows_all: bool = False) -> None:
@@ -48,6 +54,7 @@ def print_timelines(context: Context, clusters: Sequence[BackupHealth], *, shows
 
 
 def _fields(summary: TimelineSummary) -> dict[str, object]:
+    """Return a timeline's entry in the JSON result."""
     return {
         "timeline": summary.label,
         "id": summary.id,
@@ -74,7 +81,11 @@ def _fields(summary: TimelineSummary) -> dict[str, object]:
 
 
 def _rows(context: Context, summary: TimelineSummary, shown: int) -> list[dict[str, str]]:
-    """A row for each range. Scheduled backups of a cluster that compacts have one range each; they get one row."""
+    """Return a timeline's rows of the table, with its ranges and its periods side by side.
+
+    More than `shown` ranges become one summary: scheduled backups of a cluster that compacts have one range each. Of
+    the periods, the last `shown` are listed.
+    """
     label = context.text("timeline.current", timeline=summary.label) if summary.is_current else summary.label
     head = {"timeline": label, "cluster": summary.cluster, "started": time_text(summary.started_ms)}
     head["timeline-reason"] = describe_reason(context, summary.reason)
@@ -91,7 +102,7 @@ def _rows(context: Context, summary: TimelineSummary, shown: int) -> list[dict[s
     rows = []
     for revision_range, period in zip_longest(revisions, times, fillvalue=""):
         rows.append({**head, "restorable-revisions": revision_range, "restorable-times": period})
-        head = dict.fromkeys(head, "")
+        head = dict.fromkeys(head, "")  # only the first row names the timeline
     return rows
 
 
@@ -102,21 +113,25 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
     """
     request = Request(timeline=context.flag("timeline"))
     try:
+        # `advising` adds to a refusal the command that would accept the loss.
         with advising(context.sources, ""):
             chain = resolve(history, request).chain
+            # The chain is the files of a restore: a full backup (`base`), segments, and maybe another backup that
+            # supplies the users. Nothing is built if the command has already failed.
             if not context.output.code and (chain.segments or chain.users_from or chain.base.name != verified.name):
                 with (
                     suppress(IdentityMissing),
                     BackupSource(context.sources, archive, history).built(request),
                 ):
-                    pass
+                    pass  # Building the db file is the test. It is skipped without the secret key.
     except Refusal as refusal:
+        # After a cluster has lost its data, both histories can be restored. That choice is no fault of the backups.
         if not isinstance(refusal, EmptiedClusterError):
             context.output.find_errors([(refusal.id, refusal.facts)])
 
 
 def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) -> None:
-    """Read all segments of a timeline. Raises Problem."""
+    """Read all segments of a timeline, and report the damaged and the missing ones. Raises Problem."""
     from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
 
     segments = stored.listed_segments
@@ -125,7 +140,7 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
     with context.output.progress("restore.progress", sum(segment.size for segment in segments)) as meter:
         failures, unread = check_segments(archive, stored, context.backups.identities(), meter.advance)
     failures += missing_segments(archive, stored)
-    if unread:
+    if unread:  # they are encrypted for another key
         context.output.find("segments-other-key", count=len(unread), first=unread[0].first, last=unread[-1].last)
     context.output.result["changes"] = len(segments)
     context.output.find_errors(failures)

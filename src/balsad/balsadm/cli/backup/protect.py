@@ -4,6 +4,11 @@ find the cluster -> check its credentials -> decide the policy -> plan -> test t
     -> store its generation -> install and observe the guard -> recovery sheet -> what is unprotected
 
 `backup/protection` decides; `invocation/protection.py` and `invocation/installation.py` run the steps.
+
+A *policy* is a cluster's backup settings: one or two targets, the schedule, retention and encryption. `Draft` holds it
+while it is being decided. A *generation* is a numbered version of the settings that all hosts must share, stored in
+each target, and a `Publication` is the plan to store the next one. *Recipients* are the public keys for which backups
+are encrypted.
 """
 
 from __future__ import annotations
@@ -68,6 +73,7 @@ def run(context: Context) -> None:
     _check_flags(context)
     session, output = context.session, context.output
     earlier = _known_cluster(context)
+    # Decide all settings. `settings` becomes the cluster's entry, and `draft.policy` its `backup` table.
     given = {name: flag.value for name, flag in context.flags.flags.items() if flag.changed}
     draft = begin(given, earlier.backup if earlier else {})
     systemd.require_systemd()
@@ -76,7 +82,7 @@ def run(context: Context) -> None:
     identity = _identify(context, earlier, settings, draft)
     path = earlier.path if earlier else cluster_file.path_to_write(os.environ)
     directory = os.path.dirname(os.path.abspath(path))
-    unadopted = _adopt_like(context, identity.name, settings, draft)
+    like_findings = _adopt_like(context, identity.name, settings, draft)
     finish_draft(context, draft, identity, directory, earlier)
     require_own_history(context, draft, identity, members)
     plan_password_file(context, settings, draft, os.path.join(directory, f"{identity.name}.password"))
@@ -88,47 +94,52 @@ def run(context: Context) -> None:
         policy.keep()
     has_channels = bool(load_settings(context).channels)
 
+    # Show the plan. `is_needed` says of the guard's installation, or of a file, that it has yet to be changed.
     installation = Installation(context, Job(kind=JobKind.GUARD, cluster=cluster), earlier, draft.secrets)
     sheet = recovery_sheet(context.text, cluster, [*session.recorded, members])
     publications = plan_publications(draft, identity)
-    is_needed = installation.is_needed
-    output.result.update(name=cluster.name, path=path, unit=installation.unit, sheet=sheet.path, changed=is_needed)
-    if draft.continues:
+    changes_guard = installation.is_needed
+    output.result.update(name=cluster.name, path=path, unit=installation.unit, sheet=sheet.path, changed=changes_guard)
+    if draft.continues:  # the URL of a target whose stored settings were adopted
         output.say("protect.continues", url=redact(draft.continues))
-    if is_needed or context.flags.on("dry-run"):
+    if changes_guard or context.flags.on("dry-run"):
         output.show(Report(plan=[Note("protect.plan", {"name": cluster.name})]))
         context.confirm(list(_plan(context, earlier, cluster, draft, installation, sheet, publications)))
     else:
         output.say("protect.unchanged", name=cluster.name)
 
+    # Apply the plan. `observed` has, for each target, the backup that the guard was seen to store there.
     observed = install_guard(context, draft, policies, installation, publications)
     cluster_file.make_private_if_secret(path, [cluster.settings])
     if sheet.is_needed:
         sheet.apply()
     with suppress(Problem):
         session.probe()  # records the members, for use when the cluster is unreachable
-    if has_channels and is_needed:
+    if has_channels and changes_guard:
         guard.test(context)
+    # Report the result. `partners` are the working guards of other hosts, and `second_guard` is the command that
+    # installs one.
     partners, findings = review_guards(context, policies, observed)
     second_guard = ""
     if len(members.members) > 1 and cluster.settings.get("kubernetes") is None:
         second_guard = second_guard_command(cluster, own_location(path, members), second_guard_user(session, cluster))
-    first, manifests = policies[0], [own.backup.manifest for own in observed]
+    first_policy, manifests = policies[0], [observation.backup.manifest for observation in observed]
     protection = Protection(
         name=cluster.name,
         cluster_file=path,
         sheet=sheet.path,
-        every=first.text("every") or FULL_BACKUP_INTERVAL,
-        time=first.text("time") or "00:00 UTC",
+        every=first_policy.text("every") or FULL_BACKUP_INTERVAL,
+        time=first_policy.text("time") or "00:00 UTC",
         targets=list(map(_protected_target, policies, observed)),
+        # `packed` names the transformations of a backup's data, of which AGE is the encryption.
         is_encrypted=all(AGE in manifest.packed for manifest in manifests),
-        key_file=first.text("identity"),
+        key_file=first_policy.text("identity"),
         lacks_v2=any(manifest.left_out for manifest in manifests),
         has_channels=has_channels,
         partners=[record.host for record in partners],
         second_guard=second_guard,
         findings=[
-            *unadopted,
+            *like_findings,
             *_old_keys(draft, identity, policies),
             *_guards_left_behind(draft),
             *findings,
@@ -141,6 +152,7 @@ def run(context: Context) -> None:
 
 
 def _check_flags(context: Context) -> None:
+    """Refuse empty values, and flags that contradict each other."""
     refuse_empty(
         context, *_NOT_EMPTY, "keep-within", "keep-changes", "keep-replaced", "user", "target-option", "copy-option"
     )
@@ -175,7 +187,10 @@ def _known_cluster(context: Context) -> KnownCluster | None:
 
 
 def _connect(context: Context, earlier: KnownCluster | None) -> tuple[dict[str, Any], Membership]:
-    """The cluster's settings with the given credentials, and its members."""
+    """Return the cluster's entry for the cluster file, with the given credentials, and its members.
+
+    A cluster without an `earlier` entry is refused if the file has it under another name.
+    """
     session = context.session
     if earlier is None:
         settings, members = ask_cluster(context, " ".join(context.args))
@@ -192,8 +207,9 @@ def _connect(context: Context, earlier: KnownCluster | None) -> tuple[dict[str, 
     settings = dict(earlier.settings)
     if context.given("endpoints") and not set(session.connection.endpoints) <= set(earlier.endpoints):
         settings["endpoints"] = list(session.connection.endpoints)
+    # Credentials that the `kubernetes` table refers to come from Secrets, and are not saved as paths.
     settings |= credentials_of(session.connection, referenced=settings.get("kubernetes", ()))
-    return settings, listed_members(listed, 0, context.name)
+    return settings, listed_members(listed, 0, context.name)  # 0: the applied index is not known
 
 
 def _log_in(context: Context) -> None:
@@ -226,10 +242,11 @@ def _identify(
         name, settings.get("id") or context.session.cluster_id(), addresses_of(settings["endpoints"])
     )
     catalog = read_catalog(draft.policy)
-    own = [history.name for history in histories_at(catalog, cluster) if history.timelines[-1].names]
+    # The names under which the target already has backups of this cluster.
+    stored_names = [history.name for history in histories_at(catalog, cluster) if history.timelines[-1].names]
     if not name:
-        name = own[0] if len(own) == 1 else _DEFAULT_NAME
-        is_taken = name not in own and any(history.name == name for history in catalog.clusters())
+        name = stored_names[0] if len(stored_names) == 1 else _DEFAULT_NAME
+        is_taken = name not in stored_names and any(history.name == name for history in catalog.clusters())
         if is_taken or name in context.session.cluster_file.clusters:
             raise Problem("protect-name", code=USAGE, name=name)
         require_valid_name(name)
@@ -275,7 +292,8 @@ def _plan(
     yield from _cluster_file_step(context, earlier, cluster, creates_key=draft.key is not None)
     if draft.key is None:
         yield from _key_change_steps(context, publications)
-    outdated = {guard.host for own in publications for guard in own.outdated} - {socket.gethostname()}
+    # The other hosts whose guards will stand by, because the new generation replaces their settings.
+    outdated = {guard.host for publication in publications for guard in publication.outdated} - {socket.gethostname()}
     if outdated:
         yield text("protect.step-outdate", hosts=", ".join(sorted(outdated)))
     if installation.is_needed:
@@ -324,6 +342,7 @@ def _lines(changes: Mapping[str, Any], removed: str, prefix: str = "") -> Iterat
 
 
 def _target_fields(observed: Observed) -> dict[str, object]:
+    """Return one target's entry in the JSON result."""
     return {
         "target": observed.url,
         "backup": observed.backup.name,
@@ -334,6 +353,7 @@ def _target_fields(observed: Observed) -> dict[str, object]:
 
 
 def _protected_target(policy: BackupSettings, observed: Observed) -> ProtectedTarget:
+    """Return what the final report says about one target."""
     return ProtectedTarget(
         url=observed.url,
         keep=policy.table.get("keep", {}),
@@ -345,22 +365,28 @@ def _protected_target(policy: BackupSettings, observed: Observed) -> ProtectedTa
 
 
 def _old_keys(draft: Draft, identity: ClusterIdentity, policies: Sequence[BackupSettings]) -> Iterator[Finding]:
-    """After a change of the key: which backups still need an earlier one."""
+    """After a change of the encryption key, yield a finding for each target with backups that need an earlier one.
+
+    The finding says by when retention will have removed them, or that it never will.
+    """
     if draft.earlier.get("recipients") in (None, draft.policy.get("recipients")):
         return
     for policy, state in zip(policies, draft.stored, strict=True):
         history = state.catalog.history_of(identity)
         if old := backups_of_other_keys(history.backups, policy.recipients()):
             keep, branches = policy.keep(), history.branches()
-            # A backup of an ended branch may be kept until `keep.replaced`, or for ever if that is not set.
-            has_ended = any(own in old for branch in branches[:-1] for stored in branch for own in stored.backups)
+            # A branch is a run of timelines with one history, and the last is the present one. A backup of an earlier
+            # branch may be kept for the duration `keep.replaced`, or for ever if that is not set.
+            is_of_ended_branch = any(
+                own in old for branch in branches[:-1] for timeline in branch for own in timeline.backups
+            )
             until = last_expiry(old, keep, policy.every_s())
-            if until is not None and has_ended:
+            if until is not None and is_of_ended_branch:
                 until = max(until, datetime.now(UTC) + keep.replaced) if keep.replaced else None
             facts = {
                 "state": "expires" if until else "stays",
                 "url": redact(state.archive.target.url),
-                "first": old[-1].name,
+                "first": old[-1].name,  # the newest backup is listed first
                 "last": old[0].name,
                 "count": len(old),
                 "recipients": ", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
@@ -377,6 +403,7 @@ def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
     former, now = draft.former, time.time()
     if former is None or any(is_same_target(former.archive.target.url, store["target"]) for store in draft.stores):
         return
+    # Guards that already have a record in the new first target, and this host's, need no finding.
     moved = {record.host for record in draft.stored[0].guards} | {socket.gethostname()}
     remedy = balsadm("protect", "--target", redact(draft.policy["target"]))
     for host in sorted({record.host for record in former.guards if not record.is_lost(now)} - moved):
@@ -385,6 +412,7 @@ def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
 
 
 def _other_jobs(cluster: KnownCluster) -> Iterator[Finding]:
+    """Yield a finding, with the command that removes it, for each job of this cluster other than the guard."""
     for installed in installed_jobs(cluster):
         if installed.job.kind is not JobKind.GUARD:
             remedy = installed.installer.with_arguments("--remove")

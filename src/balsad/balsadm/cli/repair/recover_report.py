@@ -1,4 +1,12 @@
-"""What `balsadm recover` says about each survey of a run, as reports. It prints and reads nothing."""
+"""What `balsadm recover` says about each survey of a run, as reports. It prints and reads nothing.
+
+A run alternates surveys and repairs. A survey gives `facts`, `findings`, the headline `state` and a `Situation`. A
+situation's `action` is the repair that runs next; it is None if the operator must answer its `question` or act. Its
+`command` is the first advice, and `otherwise` the alternative. A *copy* is a set of the cluster's data found on a host
+or in a backup, which may have writes that the cluster lacks.
+
+An item that is wrapped in `Detail` is shown only with --verbose.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +42,7 @@ _WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, Situat
 
 
 class RecoverReport:
-    """It remembers what it has said, so that a later survey adds only what has changed."""
+    """Builds the reports of one run. It remembers what it has said, so a later survey adds only what has changed."""
 
     def __init__(self, texts: Texts) -> None:
         self._texts = texts
@@ -45,9 +53,13 @@ class RecoverReport:
         self._faults: dict[Hashable, Finding] = {}
 
     def diagnosis(self, state: Headline, facts: Facts, findings: Sequence[Finding], situation: Situation) -> Report:
-        """What is wrong. Between two repairs, the state of the cluster is only evidence."""
+        """Report what is wrong, without the faults and copies that were already shown.
+
+        Between two repairs, the headline is shown only with --verbose.
+        """
         headline = state
-        # `--from` also decides on copies that prove no loss.
+        # The headline is turned into a warning, except for a replacement, and except where no loss is proven:
+        # WRITES_ELSEWHERE also occurs when `--from` decides on copies that only may have lost writes.
         is_unproven = situation.id is SituationId.WRITES_ELSEWHERE and _has_only_possible_losses(facts)
         if situation.id is not SituationId.REPLACEMENT and not is_unproven:
             headline = fault_headline(self._texts, state, situation.id)
@@ -57,9 +69,9 @@ class RecoverReport:
         is_news = self._headline is None or (situation.action is None and has_changed)
         if is_news:
             self._headline = headline
-        new = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
-        self._faults |= new
-        faults = Faults(without_findings_of_copies(new.values(), situation.copies))
+        new_faults = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
+        self._faults |= new_faults
+        faults = Faults(without_findings_of_copies(new_faults.values(), situation.copies))
         if situation.question is Question.HISTORY and situation.action is not None:
             copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
         lines: list[Item] = [headline] if is_news else [Detail(headline)]
@@ -70,15 +82,20 @@ class RecoverReport:
 
     def _with_new_deaths(self, faults: Item, facts: Facts) -> list[Item]:
         """The faults, with those lines about exited members that have not been shown yet."""
+        # `with_exit_lines` puts the last log lines of dead members around `faults`. Only those lines are remembered.
         new = [item for item in with_exit_lines([faults], facts, self._faults.values()) if item not in self._causes]
         self._causes += [item for item in new if item is not faults]
         return new
 
     def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
-        """Return the explanations from the members' logs that have not been shown yet."""
+        """Return the explanations from the members' logs that have not been shown yet.
+
+        `has_failed`: the situation's repair has been tried, and has changed nothing.
+        """
         diagnoses = [item for item in facts.diagnoses if _should_show(item, situation, has_failed=has_failed)]
         # Neither a log line that a fault quotes nor a command that the report advises anyway is repeated.
         known = {*quoted_lines(self._faults.values()), situation.command, persisting(facts, situation).command}
+        # While the report has a repair to offer, the explanations must not advise another one.
         has_way_out = not has_failed or bool(situation.otherwise)
         causes = describe_diagnoses(diagnoses, has_way_out=has_way_out, known=known)
         new = [item for item in causes if item not in self._causes]
@@ -101,13 +118,16 @@ class RecoverReport:
             plan.append(replace(reason, command=""))
         elif (text_id := f"repair.{action.command}") in self._texts:
             plan.append(Note(text_id, asdict(action)))
+        # MORE_ELSEWHERE: the repair rebuilds from a copy with more writes than the survivors have. The other choices
+        # are shown with its cost.
         return Report(plan=plan, cost=others if situation.id is SituationId.MORE_ELSEWHERE else ())
 
     def choices(self, situation: Situation) -> list[NextStep]:
-        """The complete command for each answer."""
+        """Return the complete command for each answer that the operator can give."""
         steps = way_out(self._texts, situation.fields, situation.command, situation.otherwise)
-        if situation.way_back:
+        if situation.way_back:  # the command that replaces the cluster's data with a copy, instead of merging it
             steps.append(NextStep.of("copy.way-back", situation.way_back))
+        # `objects` are the Kubernetes objects that the copy `members[0]` can bring back. Their commands come first.
         if situation.objects and situation.action is None:
             return [*situation.objects.next_steps(situation.members[0]), *steps]
         return steps
@@ -131,7 +151,11 @@ class RecoverReport:
         )
 
     def conclusion(self, state: Headline, facts: Facts, findings: Sequence[Finding], *, has_changed: bool) -> Report:
-        """The end of a run after which the cluster serves, and no repair applies."""
+        """Report the end of a run after which the cluster serves, and no repair applies.
+
+        `has_changed`: this run has made a repair.
+        """
+        # The members whose hash, host or files could not be read.
         unverified = ", ".join(member.name for member in facts.unverified_members)
         has_errors = any(finding.severity == "error" for finding in findings)
         lines: list[Item] = [state]
@@ -150,19 +174,25 @@ class RecoverReport:
             lines.append(Note("recover.never-written", {}))
 
         steps = [*found.next_steps, *redundancy_steps(facts)]
-        named = facts.retired | {finding.about for finding in findings if finding.id == "member-retired"}
-        if facts.missing_members is None:  # otherwise a finding says it
-            for server in (server for server in facts.unlisted_servers if server.name not in named):
+        # Offer to rejoin each server that is set up for this cluster but is no member, unless it was retired.
+        retired = facts.retired | {finding.about for finding in findings if finding.id == "member-retired"}
+        if facts.missing_members is None:  # otherwise that finding already names the lost members
+            for server in (server for server in facts.unlisted_servers if server.name not in retired):
                 steps.append(NextStep.of("recover.unlisted", rejoin_action(facts, server).line, name=server.name))
         return Report(result=lines, next_steps=steps, later_steps=found.later_steps)
 
 
 def errors_in(findings: Sequence[Finding]) -> list[Finding]:
+    """Select the errors among the findings and their symptoms, except those that the headline states."""
     return [finding for finding in without_headline_findings(findings) if finding.severity == "error"]
 
 
 def persisting(facts: Facts, situation: Situation) -> Situation:
-    """The situation after its repair has changed nothing."""
+    """The situation after its repair has changed nothing.
+
+    Its `variant` selects the text: `setting` if each failed member's host shows where a wrong setting is stored, or
+    `log` if the only advice was `recover` itself, which a command that shows the log then replaces.
+    """
     hosts = [member.host for member in facts.members if member.name in situation.members]
     if situation.id is SituationId.FAILED and all(host.setting_places for host in hosts):
         return replace(situation, id=SituationId.PERSISTS).with_facts(variant="setting")
@@ -172,7 +202,10 @@ def persisting(facts: Facts, situation: Situation) -> Situation:
 
 
 def _outdated_id(facts: Facts, situation: Situation) -> list[Note]:
-    """Name the edit without which the offered commands would refuse to write keys."""
+    """Ask for an edit of the cluster file if it has another cluster ID than the one that all members report.
+
+    This is said only with commands that write old keys back, which would refuse to run without the edit.
+    """
     offers_writes = situation.action is None and (situation.way_back or situation.objects)
     cluster_ids = {member.cluster_id for member in facts.responding}
     if not offers_writes or len(cluster_ids) != 1 or facts.recorded_id in ("", *cluster_ids):
@@ -181,18 +214,28 @@ def _outdated_id(facts: Facts, situation: Situation) -> list[Note]:
 
 
 def _has_only_possible_losses(facts: Facts) -> bool:
+    """Whether some copy has keys that were either lost or deleted, and none blocks the repair until a decision."""
     return any(copy.is_possible_loss for copy in facts.copies) and not any(copy.needs_decision for copy in facts.copies)
 
 
 def _identity(finding: Finding) -> Hashable:
-    """A member that keeps failing for one reason has one fault, whether it is seen running or stopped."""
+    """Return the key by which a fault is recognized in a later survey.
+
+    A member that keeps failing for one reason has one fault, whether it is seen running or stopped. So the `evidence`,
+    what its host shows, is used instead of its state where there is any.
+    """
     if evidence := evidence_of(finding):
         return finding.key, evidence["id"], evidence.get("variant"), evidence["reason"]
     return finding.key, finding.facts.get("state"), finding.facts.get("other")
 
 
 def _should_show(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
-    """Whether to show a member's diagnosis with this situation."""
+    """Whether to show what a member's log says with this situation.
+
+    After a failed repair, it is shown for the situation's members, or for all if it names none. Otherwise the member
+    must be one of them and have a telling log line, and no question may be open.
+    """
+    # UNFORMED is a cluster whose first start has failed, and `variant` is the cause. Only three need the log.
     is_unformed = situation.id is SituationId.UNFORMED
     has_known_cause = is_unformed and situation.facts["variant"] not in ("error", "rejected", "apart")
     if situation.id is SituationId.CLONE or has_known_cause:  # its log shows only symptoms, and their advice leads away

@@ -2,6 +2,11 @@
 
 After a lost write, a page is valid but holds its earlier rows. So a db is compared with one that was built from another
 base, and searched for revisions and logged puts that have no row.
+
+A *row* of the bucket `key` is one change: its name encodes the revision, and its value is the KeyValue. A *revision
+bump* is the empty row with which a restore has raised the revision. Each db is a `CopyOnWriteDisk`: a `source` file,
+with the changed pages kept apart. `readable_rows` skips damage, and appends the skipped ranges to its last argument,
+which is ignored here.
 """
 
 from __future__ import annotations
@@ -40,6 +45,7 @@ def have_same_content(first: CopyOnWriteDisk, second: CopyOnWriteDisk) -> bool:
     with open_view(first.path, first) as first_view, open_view(second.path, second) as second_view:
         if _other_content(first_view) != _other_content(second_view):
             return False
+        # A shortcut for two versions of one file. Different rows prove nothing, because one may have compacted more.
         if first.source == second.source and _have_same_rows(first_view, second_view, (first, second)):
             return True
         return _live_keys(first_view) == _live_keys(second_view)
@@ -57,7 +63,7 @@ def _live_keys(view: View) -> dict[bytes, bytes]:
     keys: dict[bytes, bytes] = {}
     for row, value in readable_rows(view, schema.KEY, []):
         key = KeyValue.FromString(value).key
-        if schema.decode_revision(row)[2]:
+        if schema.decode_revision(row)[2]:  # a tombstone
             keys.pop(key, None)
         elif key:
             keys[key] = hashlib.sha256(value).digest()
@@ -67,13 +73,15 @@ def _live_keys(view: View) -> dict[bytes, bytes]:
 def _have_same_rows(one: View, other: View, disks: Iterable[CopyOnWriteDisk]) -> bool:
     """Whether two views of one file have the same rows. A subtree that neither has rewritten is not read."""
     views = (one, other)
+    # For each view, the pages that remain to be compared, in the order of their keys.
     levels = [[view.bucket(schema.KEY).root] for view in views]
-    if [0] in levels:  # an inline bucket
+    if [0] in levels:  # an inline bucket has no root page, so the caller compares the keys instead
         return False
     # Descend both trees level by level, dropping the shared pages, until only leaves are left.
     while True:
         common = set(levels[0]) & set(levels[1])
         shared = {page for page in common if all(disk.is_unchanged(page * one.page_size) for disk in disks)}
+        # A branch page is replaced by its children, and a leaf stays.
         below = [
             [child for page in level if page not in shared for child in _children(view, page) or [page]]
             for view, level in zip(views, levels, strict=True)
@@ -95,12 +103,13 @@ def _rows_of(view: View, leaves: Iterable[int]) -> Iterator[Row]:
 
 
 def summarize_rows(view: View, cache: RowCache) -> RowSummary:
-    """Read all rows of a db whose pages have been checked."""
+    """Return the `RowSummary` of a db whose pages have been checked. `cache` saves reading a subtree again."""
 
     def summarize_leaf(page: bytes) -> RowSummary:
         summary = array("q")
         for row, value in zip(*decode_leaf(page), strict=True):
             if (stored := key_row(row, value)) is not None:
+                # The mask makes any revision fit the array's signed 64 bits.
                 revision = schema.decode_revision(row)[0] & _INT64_MAX
                 summary.extend((revision if value else -revision, _hash_of(stored)))
         return summary
@@ -118,12 +127,14 @@ def summarize_rows(view: View, cache: RowCache) -> RowSummary:
 
 
 def _hash_of(put: KeyValue | PutRequest) -> int:
+    """Hash a key with its value, alike for a stored row and a logged put. It is valid only within this process."""
     return hash((put.key, crc32c(put.value)))
 
 
 def missing_revisions(view: View, rows: RowSummary) -> Iterator[tuple[int, int]]:
     """Ranges (first, last) of revisions without a row. Each revision after the last compaction has one."""
     previous = max(1, compacted_revision(view))
+    # Even positions have the revisions. That of a bump is negative, so the gap before it is not reported.
     for revision in rows[::2]:
         if revision > previous + 1:
             yield previous + 1, revision - 1
@@ -136,11 +147,12 @@ def missing_puts(view: View, rows: RowSummary, log: ScannedLog, index: int) -> l
         return []  # Any put may have been rejected.
     puts = {}
     for number, request in _requests_before(log, index):
+        # Going back from the newest: before one of these, a put may have been compacted away, or rejected.
         if request.HasField("compaction") or request.HasField("alarm") or request.HasField("auth_disable"):
             break
         if (put := _unconditional_put(request)) is not None:
             puts[number] = _hash_of(put)
-    missing = set(puts.values()).difference(rows[1::2])
+    missing = set(puts.values()).difference(rows[1::2])  # odd positions have the hashes
     return sorted(number for number, put_hash in puts.items() if put_hash in missing)
 
 
@@ -150,6 +162,7 @@ def ends_with_last_write(view: View, rows: RowSummary, log: ScannedLog, index: i
         return False
     for _, request in _requests_before(log, index):
         if written_keys(request) or request.HasField("lease_revoke"):
+            # Only a plain put can match the last row's hash. For any other write, `request.put` is empty.
             return _hash_of(request.put) == rows[-1]
     return False
 

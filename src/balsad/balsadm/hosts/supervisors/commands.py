@@ -2,6 +2,9 @@
 
 `CommandSupervisor` runs those commands. They hide the member's settings, so the other functions infer what they
 can from environment files, and from the text of the start command and its script.
+
+`host.stop` and `host.start` are the commands; either may be empty. An `EtcdServer` is what is known of a server. With
+`settings=None` it says that the stored settings are not known completely.
 """
 
 from __future__ import annotations
@@ -49,7 +52,11 @@ _FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
 
 
 def read_services(probe: Probe, service: str) -> list[EtcdServer]:
-    """The server of a host without a unit. An init script cannot be asked for its settings, so they are incomplete."""
+    """Describe the server of a host without a systemd unit; an empty list if nothing shows one.
+
+    The evidence is the first environment file that sets an ETCD_ variable, and an OpenRC service, which also gives the
+    commands. An init script cannot be asked for its settings, so they are incomplete.
+    """
     files = probe.sections["file"]
     sets_variable = re.compile(r"(?m)^\s*(export\s+)?ETCD_")
     paths = [path for path in _ENVIRONMENT_FILES if sets_variable.search(files.get(path, ""))][:1]
@@ -68,6 +75,7 @@ def read_start_command(host: MemberHost) -> EtcdServer | None:
     """The flags in the cluster file's start command and the script that it runs, where they are unambiguous."""
     pairs = set(_FLAG.findall(_start_text(host)))
     flags = dict(pairs)
+    # A value with a variable, or a file with a relative path, cannot be resolved from the text.
     is_literal = all("$" not in value and (name.endswith("-urls") or value.startswith("/")) for name, value in pairs)
     has_conflicting_values = len(flags) < len(pairs)
     if has_conflicting_values or not is_literal or "initial-advertise-peer-urls" not in flags:
@@ -84,6 +92,7 @@ def release_in_start_command(host: MemberHost) -> Release | None:
         return None
     if len(programs := set(_PROGRAM.findall(text))) == 1:
         return release_of_service(machine_of(host), programs.pop())
+    # `python -m balsad` is balsad of an unknown version.
     return Release(version="", balsad="-") if re.search(r" -m balsad\s", text) else None
 
 
@@ -115,6 +124,7 @@ class CommandSupervisor(ShellSupervisor):
         return [] if any(server.unit for server in scan.found) else read_services(scan.probe, scan.host.service)
 
     def functions(self) -> Script:
+        """Return the shell functions that control the member: the detected ones, overridden by its own commands."""
         host = self.host
         detected = Script() if host.stop and host.start else self._detected.functions()
         return detected + own_functions(host)
@@ -161,16 +171,22 @@ class CommandSupervisor(ShellSupervisor):
         return read_start_command(self.host)
 
     def data_user(self, member: Installation, survey: HostSurvey) -> str:
-        """Return the user of the member's process, else of its unit, else the ssh user or the last recorded one."""
+        """Return the user who must own the member's data.
+
+        Without a start command of its own, the base class decides. Otherwise it is the first that applies of: the user
+        of the running process; the one in a unit, manifest or container; the ssh user, if the start command changes no
+        user; and the user that was recorded when the member last ran.
+        """
         if not self.host.start:
             return super().data_user(member, survey)
         if member.running is not None and member.running.user:
-            if not _is_defined(member):
+            if not _is_defined(member):  # nothing else will show the user once the member has stopped
                 record_owner(self.host, member.running.user)
             return member.running.user
         if _is_defined(member):
             return super().data_user(member, survey)
         recorded = recorded_owner(self.host)
+        # `sudo_user` is the ssh user's UID:GID if the scripts run through sudo, and is otherwise empty.
         if (survey.sudo_user or recorded) and self._keeps_user(member):
             return survey.sudo_user
         return recorded

@@ -1,6 +1,10 @@
 """Hosts that the system's `ssh` reaches.
 
 A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becomes root through sudo if possible.
+
+`LOGINS` keeps one shared connection, the `Master`, for each host, so that only the first call logs in. `ATTENDANCE` is
+the state that all logins of the command share: whether they may prompt, and which hosts have refused access. A
+*refusal* is a failed login or sudo, which is no sign that the host is lost.
 """
 
 from __future__ import annotations
@@ -40,6 +44,7 @@ from balsad.balsadm.hosts.transport.script import assign
 from balsad.balsadm.hosts.transport.ssh_master import KEEPALIVE, LoginError, Master
 
 _SSH_FAILED: Final = 255
+"""The exit code of ssh itself, as opposed to that of the remote command."""
 _SESSION_PAUSE_S: Final = 0.1
 _SESSION_PAUSE_S_MAX: Final = 5.0
 
@@ -62,11 +67,13 @@ class SshTransport(Transport):
     _master: Master | None = None
     """The host's shared connection, once `log_in` has returned it."""
     _login_s = LOGIN_S
+    """The time limit of the login. `call` lowers it to that of its request."""
     _needs_root = False
     """Set by `prepare`, so that `call` supplies the sudo password and `failure` can blame sudo."""
 
     @staticmethod
     def reaches(address: str) -> bool:
+        """Whether this transport serves the address. The empty address is this machine."""
         return bool(address)
 
     def log_in(self) -> Master | None:
@@ -81,11 +88,12 @@ class SshTransport(Transport):
                 HostUnreachable(self.place, self.member, error.reason).refused(refusal_of(error))
             ) from None
         except Interrupted as interrupted:
-            if interrupted.is_late:
+            if interrupted.is_late:  # a timeout, not a closed connection
                 raise HostTimeout(self.place, self.member, f"no response within {self._login_s:g} s") from None
             raise self._noted(self.interruption(interrupted)) from None
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
+        # The login has succeeded. Only a failure of sudo remains as the host's refusal.
         if reason := sudo_error(self.address):
             ATTENDANCE.refusals[self.place] = reason, sudo_refusal(self.address)
         else:
@@ -99,6 +107,7 @@ class SshTransport(Transport):
         return problem
 
     def command(self) -> list[str]:
+        """Log in, and return the local command that starts a shell on the host."""
         # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
         options = ["-T", *login_options(), KEEPALIVE]
         if (master := self.log_in()) is not None:
@@ -108,10 +117,15 @@ class SshTransport(Transport):
         return ["ssh", *options, "--", self.address, "sh"]
 
     def launch(self) -> dict[str, Any]:
-        """Like a local script, a call stays in the process group that Ctrl+C ends."""
+        """Return more arguments for `Popen`, which run ssh as the account that has logged in.
+
+        With `may_prompt`, ssh gets no session of its own. Like a local script, it stays in the process group that
+        Ctrl+C ends.
+        """
         return {} if self._master is None else self._master.destination.account.launch(may_prompt=True)
 
     def prepare(self, script: str, *, as_root: bool) -> str:
+        """Wrap the script so that it runs as root, if that is asked for."""
         self._needs_root = as_root
         return LOGIN.call("run_as_root", script) if as_root else script
 
@@ -134,11 +148,17 @@ class SshTransport(Transport):
             pause_s = min(2 * pause_s, _SESSION_PAUSE_S_MAX)
 
     def failure(self, completed: Completed) -> Problem:
+        """Return the error of a script that has failed. If it was denied access, add why sudo does not work."""
         if self._needs_root and "Permission denied" in completed.errors and (reason := sudo_error(self.address)):
             completed = completed._replace(errors=f"{completed.errors}\n{reason}")
         return super().failure(completed)
 
     def interruption(self, interrupted: Interrupted) -> HostUnreachable:
+        """Return the error for a connection that ended before the script did.
+
+        It is LoginFailed if ssh logged in but the script never began, so that the login has started no shell. Otherwise
+        the host is unreachable, with a refusal attached if ssh's message shows one.
+        """
         reason = describe_failure(interrupted.code, interrupted.output, interrupted.errors)
         has_logged_in = 0 <= interrupted.code < _SSH_FAILED  # otherwise, ssh itself has failed or was killed
         if interrupted.has_begun or not has_logged_in:

@@ -2,6 +2,10 @@
 
 Each call has two sides. `stream` is the gRPC call over the loopback, which invokes `on_message` for each response and
 `on_end` with the status (the client's `StreamHandler` interface). `_responder` is the HTTP response.
+
+For backpressure, `stream.pause` stops the gRPC responses, and the responder calls `on_writable` once the client has
+read. `has_capacity(N)` says whether the responder takes more, given a limit of N unsent bytes; a small amount is always
+allowed. `loopback.flush` sends what was written to a stream.
 """
 
 from __future__ import annotations
@@ -29,8 +33,10 @@ _UNSENT_BYTES_MAX: Final = 1 << 20
 _WHOLE_BYTES_MAX: Final = 256 << 10
 """A larger response of the KV service is converted while it arrives, not as a whole."""
 _MESSAGE_HEAD_BYTES: Final = 5
+"""A gRPC message begins with a flag byte and its length in four bytes."""
 SENT_PER_ITERATION: Final = 256
 _WINDOW_POLL_S: Final = 0.005
+"""How often `feed` checks whether its earlier requests have left the stream's queue."""
 
 Metadata = tuple[tuple[str, str], ...]
 
@@ -66,6 +72,7 @@ class _Call(HttpCaller):
         if start and self._responder.closed:
             return
         end = min(len(messages), start + SENT_PER_ITERATION)
+        # Unless the route keeps it open, the sending side is closed with the last request, or at once if there is none.
         closes = not self._route.is_kept_open
         for number in range(start, end):
             self.stream.send(messages[number], last=closes and number + 1 == len(messages))
@@ -91,9 +98,9 @@ class UnaryCall(_Call):
 
     def __init__(self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata) -> None:
         super().__init__(gateway, route, responder, metadata)
-        self._response = b""
-        self._received = bytearray()
-        self._transcoder: Transcoder | None = None
+        self._response = b""  # a response that has arrived whole, through `on_message`
+        self._received = bytearray()  # one that arrives in parts, with its message head
+        self._transcoder: Transcoder | None = None  # set once the parts are converted to JSON as they arrive
         if route.method.startswith("/etcdserverpb.KV/"):
             self.stream.on_part = self._on_part
 
@@ -171,9 +178,9 @@ class StreamingCall(_Call):
         loop = asyncio.get_running_loop()
         if self._responder.closed:
             return
-        if self.stream.paused:
+        if self.stream.paused:  # the responses are behind, so `_on_writable` continues
             self._on_resumed = partial(self.feed, messages, then, start)
-        elif self.stream.queued_bytes:
+        elif self.stream.queued_bytes:  # earlier requests still wait to be sent
             loop.call_later(_WINDOW_POLL_S, self.feed, messages, then, start)
         elif start >= len(messages):
             then()

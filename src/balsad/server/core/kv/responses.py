@@ -34,6 +34,7 @@ class HeaderBytes:
     __slots__ = ("_after", "_before", "_high", "_stem", "_tail", "last", "last_revision", "term")
 
     def __init__(self, *, cluster_id: int, member_id: int) -> None:
+        # The fields before `revision`. `_tail` is the field after it, `raft_term`.
         self._stem = b"\x08" + uvarint(cluster_id) + b"\x10" + uvarint(member_id)
         self.term = -1
         self._tail = b""
@@ -80,6 +81,7 @@ class HeaderBytes:
     def _set_high(self, high: int) -> None:
         self._high = high
         digits = uvarint(high)
+        # 3: the tag of `revision`, and the two bytes for its low 14 bits.
         size = len(self._stem) + 3 + len(digits) + len(self._tail)
         self._before = b"\x0a%b%b\x18" % (uvarint(size), self._stem)
         self._after = digits + self._tail
@@ -87,6 +89,7 @@ class HeaderBytes:
 
 def inner_header(revision: int) -> bytes:
     """The header of an operation inside a txn: it has only the revision."""
+    # From 2**14 to 2**28, two table entries make the varint: 3 bytes below 2**21, else 4.
     if 16384 <= revision < 268435456:
         digits = MORE[revision & 16383] + LAST[revision >> 14]
         return (b"\x0a\x04\x18" if revision < 2097152 else b"\x0a\x05\x18") + digits
@@ -147,6 +150,7 @@ def range_response(header: bytes, kvs: Sequence[bytes], *, more: bool, count: in
         tail += b"\x20" + varint(count)
     if not kvs:
         return header + tail
+    # The header, then tag and size and the KeyValue for each key, then `more` and `count`.
     parts = [header] * (2 * len(kvs) + 2)
     parts[1:-1:2] = [KV_HEADS[len(kv)] if len(kv) < KV_HEADS_MAX else b"\x12" + uvarint(len(kv)) for kv in kvs]
     parts[2:-1:2] = kvs
@@ -181,6 +185,7 @@ def add_response(parts: list[bytes], tag: int, message: bytes) -> None:
 def add_put(parts: list[bytes], header: bytes, previous: bytes | None) -> None:
     if previous is None:
         size = len(header)
+        # Both lengths fit in one byte. 2: the tag and length of the PutResponse.
         parts.append(b"\x1a%c\x12%c%b" % (size + 2, size, header))
     else:
         add_response(parts, PUT_TAG, put_response(header, previous))
@@ -194,6 +199,7 @@ def add_found(parts: list[bytes], header: bytes, kv: bytes | None) -> None:
         return
     size = len(kv)
     kv_size = uvarint(size)
+    # 3: the tag of `kvs`, and the two bytes of `count` (20 01).
     length = len(header) + 3 + len(kv_size) + size
     op_size = uvarint(length)
     parts.append(b"\x1a%b\x0a%b%b\x12%b" % (uvarint(length + 1 + len(op_size)), op_size, header, kv_size))

@@ -27,20 +27,25 @@ _LEASE_REVOKE_TAG: Final = b"\x4a"
 
 
 class Leadership:
+    """Lets the leader respond at once if its role `is_certain`, and otherwise confirms it with a quorum first.
+
+    `read_index.confirmed_at` is when the last request that a quorum has confirmed was sent.
+    """
+
     def __init__(self, driver: Driver, clock: Clock, election_timeout_s: float) -> None:
         self._driver = driver
         self._monotonic = clock.monotonic
         self._election_timeout_s = election_timeout_s
-        self._scanned_index = 0
-        self._revocation_index = 0
+        self._scanned_index = 0  # the committed entries up to here were searched for revocations of leases
+        self._revocation_index = 0  # the last revocation that was found
 
     def is_certain(self) -> bool:
         """Whether this member may respond as the leader without asking a quorum first."""
         driver = self._driver
         node = driver.node
-        if not self._leads() or node.raft.lead_transferee:
+        if not self._leads() or node.raft.lead_transferee:  # it is handing over its leadership
             return False
-        if node.commits_alone(node.term):
+        if node.commits_alone(node.term):  # the only voter can have no successor
             return True
         if self._monotonic() - driver.read_index.confirmed_at > self._election_timeout_s / 2:
             return False
@@ -62,6 +67,7 @@ class Leadership:
             self._ask(done, needs_applied)
 
     def _ask(self, done: Callable[[RequestError | None], None], needs_applied: bool) -> None:
+        """Send a ReadIndex request. With `waits`, its response also waits until the committed entries are applied."""
         on_response = partial(self._on_response, done, needs_applied)
         waits = needs_applied or not self._leads() or self._has_unapplied_revocation()
         self._driver.read_index.read(on_response, self._monotonic(), waits)
@@ -69,6 +75,11 @@ class Leadership:
     def _on_response(
         self, done: Callable[[RequestError | None], None], needs_applied: bool, error: RequestError | None
     ) -> None:
+        """Pass the result to `done`, or ask again if the leader has changed or the confirmation is outdated.
+
+        It is outdated if the driver still shows this member as the leader, but the request was sent over two election
+        timeouts ago or `_leads` is false.
+        """
         # The response itself may have waited for a stalled disk.
         is_recent = self._monotonic() - self._driver.read_index.confirmed_at <= 2 * self._election_timeout_s
         is_outdated = error is None and self._driver.is_leader and not (is_recent and self._leads())

@@ -7,6 +7,9 @@
 gRPC needs the length first, so all values are read once to measure them. The first ones and the small ones stay
 encoded, as far as a shared allowance permits; the others are read again when they are sent. The generators here yield
 after each slice of work.
+
+A *row* is one version of a key. Its `meta` has the revisions by which `view` loads its KeyValue (`kv`), even after
+later writes. A `RangeJob` scans the index in steps, and collects `keys` and `metas`.
 """
 
 from __future__ import annotations
@@ -48,6 +51,7 @@ _LARGE_ROW_BYTES: Final = 4 << 10
 _SCANNED_PER_READ: Final = 4
 """Number of keys that are scanned in the time of reading one."""
 _MERGED_RUNS: Final = 8
+"""The number of sorted runs that a sort by value merges at a time."""
 _SORT_ENTRY_BYTES: Final = 80
 """The memory for sorting one row, without its value."""
 
@@ -85,9 +89,9 @@ class ResponsePlan:
         """The number of rows in the response to each range."""
         self._views = views
         self._allowance = allowance
-        self._kept_bytes = 0
+        self._kept_bytes = 0  # this plan's part of the allowance, which `close` refunds
         self._at_once = at_once
-        self._slice_rows = self._slice_bytes = 0
+        self._slice_rows = self._slice_bytes = 0  # the work since `_ends_slice` last returned True
         self._ranges = [(request, _scan(store, request)) for request in requests]
         self.view = views.open(min([job.read_at for _, job in self._ranges], default=self.revision))
 
@@ -99,6 +103,7 @@ class ResponsePlan:
         self.pieces = []
 
     def encode(self, piece: bytes | Rows) -> bytes:
+        """Return the bytes of a piece. The values of `Rows` are loaded now."""
         if isinstance(piece, bytes):
             return piece
         kvs = map(self.view.load, piece.keys, piece.metas)
@@ -113,6 +118,7 @@ class ResponsePlan:
         job = self._ranges[place][1]
         while not job.step(self._at_once):
             yield
+        # Values may be large, so they are loaded one at a time. Other compares need only the metas.
         count = 1 if reads_values(compare) else self._at_once
         keys, metas = job.keys, job.metas
         job.keys, job.metas = [], []
@@ -123,6 +129,7 @@ class ResponsePlan:
             self._slice_bytes += sum(map(len, kvs))
             if self._ends_slice(count):
                 yield
+        # It has held for every key. For a range without keys, `holds_for` decides on empty lists.
         return bool(keys) or holds_for(compare, [], [])
 
     def keep_ranges(self, start: int, stop: int) -> None:
@@ -139,6 +146,7 @@ class ResponsePlan:
             yield
             position, size_before = len(self.pieces), self.size
             summary = yield from self._add_range(request, job, inner_header(self.revision))
+            # An operation's head has its length, so it is inserted before its pieces once they are measured.
             operation_head = response_head(RANGE_TAG, self.size - size_before)
             self.pieces.insert(position, operation_head)
             self.size += len(operation_head)
@@ -196,6 +204,7 @@ class ResponsePlan:
         one is left. A merge by value holds one value for each run in memory, so it takes few runs.
         """
         target, is_descending = request.sort_target, order_of(request) == DESCEND
+        # One row beyond the limit shows whether there are `more`.
         wanted = request.limit + 1 if request.limit > 0 else len(rows.keys)
 
         def sort_key(at: int) -> Any:
@@ -230,7 +239,10 @@ class ResponsePlan:
         return ordered
 
     def _sort_run(self, target: int, direction: int, rows: Rows, start: int) -> Generator[None, None, list[int]]:
-        """Sort the rows from `start` on that fit into memory; returns their positions."""
+        """Sort the rows from `start` on that fit into memory; returns their positions.
+
+        `direction` is 1 for ascending and -1 for descending. A run takes at least SLICE_BYTES, even without allowance.
+        """
         entries: list[tuple[Any, int]] = []
         run_bytes = 0
         while start < len(rows.keys) and (run_bytes < SLICE_BYTES or self._allowance.bytes_left > 0):
@@ -245,6 +257,8 @@ class ResponsePlan:
             self._keep(size)
             if self._ends_slice(len(metas)):
                 yield
+        # The sort is always ascending. For a descending run, the positions were negated above, and the result is read
+        # backwards; `abs` restores them.
         sort = MergeSort(entries)
         while not sort.step(self._at_once * _SCANNED_PER_READ):
             yield

@@ -37,11 +37,18 @@ ENTRIES_AT_ONCE: Final = 5000
 
 
 class Snapshots:
+    """Takes the snapshots of one member.
+
+    `after_batch` begins one. Each later stage is a callback: `_save` writes the file, `_saved` and `_record` add the
+    WAL record, and `_recorded` and `_compact_log` cut the log. A snapshot from the leader may arrive between any two
+    stages, and then ends this one.
+    """
+
     def __init__(self, parts: Parts, applier: Applier, saves: TreeSaves, retention: LogRetention) -> None:
         config, booted = parts.config, parts.booted
         self._config = config
-        self._observed = parts.metrics.snap_save_s.observe
-        self._began = 0.0
+        self._observed = parts.metrics.snap_save_s.observe  # records the duration of a file write
+        self._began = 0.0  # when the write of `_saving` began
         self._applier = applier
         self._log_storage = booted.log_storage
         self._saves = saves
@@ -50,17 +57,18 @@ class Snapshots:
         self._commits = parts.commits
         self._disk = parts.env.disk
         self._data_dir = booted.data_dir
-        self._last_index = booted.snapshot_index
+        self._last_index = booted.snapshot_index  # of the last snapshot that was begun or received
         self._retention = retention
-        self._bytes_max = budgets_of(config).raft_log // 2
-        # The WAL's byte count at the last snapshot. Replayed entries were written before it began to count.
+        self._bytes_max = budgets_of(config).raft_log // 2  # the size of new entries that triggers a snapshot
+        # The value of `wal.written_bytes` at the last snapshot. That counter begins at 0 in each process, so the first
+        # value is negative: the replayed entries then count as written since the snapshot.
         self._last_bytes = -booted.log_storage.bytes_between(0, booted.log_storage.last_index())
-        self._tree_bytes = 0
+        self._tree_bytes = 0  # the size of the v2 tree in the last snapshot
         self._is_early = False  # whether the last snapshot was triggered by size, not by count
-        self._failed = parts.failed
+        self._failed = parts.failed  # reports a fatal error
         self._is_forced = False
         self._loop = asyncio.get_running_loop()
-        self._saving: Snapshot | None = None
+        self._saving: Snapshot | None = None  # the one whose file is being written
         self._next: Snapshot | None = None  # waits until `_saving` is written
         self._purging = False
         self._stopped = False
@@ -71,7 +79,7 @@ class Snapshots:
         return self._saving is None
 
     def note(self, index: int) -> None:
-        """Record a snapshot at `index` that was not taken here."""
+        """Record a snapshot at `index` that was not taken here, so that the next one is counted from it."""
         self._last_index = max(self._last_index, index)
         self._last_bytes = self._wal.written_bytes
 
@@ -95,10 +103,12 @@ class Snapshots:
         if not is_due and (size <= self._bytes_max or count <= 0):
             return
         unapplied = self._log_storage.bytes_between(index, self._log_storage.last_index())
-        # Saving a large v2 tree more often than its own size is logged would take more time than the log itself.
+        # A snapshot saves the whole v2 tree. With a large tree, wait until the log has grown by the tree's size, or the
+        # snapshots would write more than the log itself.
         if not is_due and size - unapplied <= max(self._bytes_max, self._tree_bytes):
             return
         self._is_early = not is_due
+        # Entries that are not applied yet count towards the next snapshot.
         self._last_bytes = self._wal.written_bytes - unapplied
         log.info(
             "triggering snapshot",
@@ -137,6 +147,7 @@ class Snapshots:
         self._loop.run_in_executor(None, self._snapshotter.save, snapshot).add_done_callback(self._saved)
 
     def _saved(self, saved: asyncio.Future[None]) -> None:
+        """Handle the end of the file write: record the snapshot in the WAL, and begin the one that waits."""
         snapshot, self._saving = self._saving, None
         assert snapshot is not None
         error = saved.exception()  # Read it in any case: asyncio logs an unread exception.
@@ -166,30 +177,33 @@ class Snapshots:
         """Release old WAL segments and compact the log, now that the WAL has the snapshot's record."""
         if self._stopped or snapshot.index < self._log_storage.first_index():
             return  # a snapshot of the leader has replaced all older entries
+        # Entries after `memory_from` stay in memory. Those after `disk_from` stay in the WAL, for followers that lag.
         memory_from = self._retention.memory_from(snapshot.index)
         disk_from = self._retention.disk_from(snapshot.index, memory_from, is_early=self._is_early)
-        self._wal.release_lock_to(disk_from)
+        self._wal.release_lock_to(disk_from)  # allows `purge` to remove the older segments
         log.info("saved snapshot", extra={"snapshot-index": snapshot.index})
         if memory_from > 1:
             self._compact_log(memory_from, min(disk_from, memory_from))
 
     def _compact_log(self, memory_from: int, keep_from: int) -> None:
-        """Drop the entries up to `keep_from`, and evict those up to `memory_from`.
+        """Remove the entries up to `keep_from` from the log, and evict those up to `memory_from` from memory.
 
-        It works in slices: freeing them all in one iteration of the event loop would delay requests.
+        An evicted entry is still part of the log, and is read from the WAL if a follower needs it. `keep_from` is at
+        most `memory_from`. Each call handles ENTRIES_AT_ONCE entries and schedules the next: freeing them all in one
+        iteration of the event loop would delay requests.
         """
         storage = self._log_storage
         if self._stopped:
             return
-        before = storage.first_in_memory() - 1
-        index = min(memory_from, before + ENTRIES_AT_ONCE)
-        is_compacted = min(index, keep_from) >= storage.first_index()
-        if is_compacted:
-            storage.compact(min(index, keep_from))
-        storage.evict(index)
-        if index < memory_from:
+        evicted_to = storage.first_in_memory() - 1
+        slice_end = min(memory_from, evicted_to + ENTRIES_AT_ONCE)
+        removes_entries = min(slice_end, keep_from) >= storage.first_index()
+        if removes_entries:
+            storage.compact(min(slice_end, keep_from))
+        storage.evict(slice_end)
+        if slice_end < memory_from:
             self._loop.call_soon(self._compact_log, memory_from, keep_from)
-        elif index > before or is_compacted:
+        elif slice_end > evicted_to or removes_entries:  # the last slice, unless it had nothing to do
             log.info("compacted Raft logs", extra={"compact-index": keep_from})
 
     def stop(self) -> None:

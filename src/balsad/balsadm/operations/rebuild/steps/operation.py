@@ -16,6 +16,10 @@ a plan replaces `self.plan`. Old data is moved only through the runner's *data g
 and refuses to lose writes that the operator was not told about.
 
 The members get new IDs, so an old member that was overlooked cannot join. Revisions continue far above the old ones.
+
+The plan's `hosts` are all stopped, and its `joining_hosts` form the new cluster. Of those, the `founding_hosts` start
+on the new db, and the `later_hosts` are added by JOIN. `gone` are old members that cannot be stopped. With
+`lacks_root`, the data has authentication enabled and balsadm lacks the role root, so it cannot compare the keys.
 """
 
 from __future__ import annotations
@@ -83,6 +87,7 @@ class NewCluster(Operation[ClusterPlan]):
         self._was_placed = RebuildStep.PLACE in journal.done
         """Whether an earlier run has started the new cluster."""
         self._was_stopping = RebuildStep.STOP in journal.begun
+        """Whether an earlier run has begun to stop the old members."""
 
     @property
     def _source(self) -> RebuildSource[Any]:
@@ -90,6 +95,7 @@ class NewCluster(Operation[ClusterPlan]):
 
     @property
     def _founding(self) -> list[HostWork]:
+        """The operations on each host that starts on the new db."""
         return [HostWork(host, self.plan.stamp) for host in self.plan.founding_hosts]
 
     def intent(self) -> Intent:
@@ -109,7 +115,10 @@ class NewCluster(Operation[ClusterPlan]):
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Remove the new db only after the verification, because the goal compares the members with it."""
+        """Surround the steps and the verification: end hopeless waits, and remove the new db after a success.
+
+        It is removed only then, because the goal compares the members with it.
+        """
         try:
             with self.cluster.watching(self._require_voters):
                 yield
@@ -118,6 +127,7 @@ class NewCluster(Operation[ClusterPlan]):
                 self.journal.discard(NEW_DB, NEW_PATCH)
 
     def _require_voters(self) -> None:
+        """Once the new cluster has started, raise Problem if a voter has lost its host or data, or stays stopped."""
         if RebuildStep.PLACE in self.journal.done:
             self._voter_watch.require_voters()
 
@@ -125,6 +135,7 @@ class NewCluster(Operation[ClusterPlan]):
         return RebuildGoal(wanted=self.plan.members)
 
     def displacement(self) -> Displacement | None:
+        """Return the data that is still to be moved aside; None once PLACE has done that."""
         return None if RebuildStep.PLACE in self.journal.done else self._data_to_replace()
 
     def _data_to_replace(self) -> Displacement:
@@ -150,8 +161,10 @@ class NewCluster(Operation[ClusterPlan]):
         return steps_to_repeat(self, self._source)
 
     def way_forward(self) -> list[Advice]:
+        """Return the commands that lead to a healthy cluster if this rebuild is abandoned, the best first."""
         if self.plan.later_hosts and RebuildStep.PLACE in self.journal.done:  # the new cluster may have writes
             return [*commands_to_add(self), RECOVER]
+        # PLACE was interrupted, so some hosts may have the new data and others the old.
         may_be_split = RebuildStep.PLACE in self.journal.begun and RebuildStep.PLACE not in self.journal.done
         return [command_to_start_over(self), *([RECOVER] if may_be_split else [])]
 
@@ -165,13 +178,15 @@ class NewCluster(Operation[ClusterPlan]):
         }
         places = ", ".join(dict.fromkeys(host.place for host in plan.hosts))
         steps = list(plan.relocation.steps_before_stop(self.journal))
+        # A step's `text_id` replaces its usual text, unless it is empty. `fields` fill those texts.
         if plan.stages_first:
             text_id = self._source.stage_text_id
             steps.append(Step(RebuildStep.STAGE, self._stage, fields, text_id=text_id, is_listed=not text_id))
         steps.append(Step(RebuildStep.STOP, self._stop, {"hosts": places}))
-        if self._source.can_change:
+        if self._source.can_change:  # a survivor may accept writes until it stops, unlike a file
             steps += final_data_steps(self, self._work)
         steps += plan.relocation.steps_after_stop(plan.stamp)
+        # A resumed run starts these again if they have stopped: the founders, and those that JOIN has added.
         started = [*plan.founding_hosts, *map(plan.host_of, plan.added_ids)]
         text_id = "step.place-first" if plan.later_hosts else ""
         steps.append(Step(RebuildStep.PLACE, self._place, fields, text_id=text_id, starts=started))
@@ -184,6 +199,7 @@ class NewCluster(Operation[ClusterPlan]):
         return steps
 
     def outcome(self) -> Outcome:
+        """Describe the result, after waiting for the Kubernetes control planes that were restarted."""
         outcome = describe_outcome(self._source, self.journal, self.cluster, self.runtime.session.connection.label)
         not_ready = self.plan.control_planes.await_ready(self.runtime.output, self.plan.joining_hosts)
         return replace(outcome, findings=(*outcome.findings, *not_ready))
@@ -199,6 +215,7 @@ class NewCluster(Operation[ClusterPlan]):
         self.runtime.data_gate.require_unchanged(self._data_to_replace())
 
     def _require_kept_holders(self) -> None:
+        """Raise Problem if a lock that the restored data keeps has changed hands in the old cluster since the plan."""
         is_stopped = RebuildStep.STOP in self.journal.done
         require_kept_holders(
             self.cluster,
@@ -209,6 +226,7 @@ class NewCluster(Operation[ClusterPlan]):
         )
 
     def _stop(self) -> None:
+        """Announce the outage in the operation's lock, and stop all old members."""
         self._require_kept_holders()
         for host in self.plan.hosts:
             self.runtime.claim.restarting(host.name, outage=True)
@@ -242,9 +260,11 @@ class NewCluster(Operation[ClusterPlan]):
         members = self._await_serving(RebuildStep.JOIN, [plan.first_member])
         record_new_cluster(runtime.session, runtime.output.text, cluster, plan.written_cluster_id)
         is_alone = sum(not member.member.isLearner for member in members) == 1
+        # A resumed run does not repeat the message.
         if is_alone and not self._was_placed and cluster.settled(cluster.accepts_writes):
             runtime.output.add_result(serving_alone(runtime.session.connection.label, plan.first_member))
         LaterMembers(self).join_all(self._require_voters)
+        # Waiting for the first member has narrowed the client's endpoints. Add the earlier ones again.
         cluster.follow([*cluster.client.endpoints, *endpoints])
 
     def _await_serving(self, step: RebuildStep, names: Sequence[str]) -> list[MemberStatus]:
@@ -299,6 +319,7 @@ def _find_endpoints(cluster: ClusterClient, plan: ClusterPlan, old_endpoints: Se
 
 
 def _members_if_all_serve(cluster: ClusterClient, plan: ClusterPlan, names: Sequence[str]) -> list[MemberStatus] | None:
+    """Return the new cluster's members once all with these names have a leader; None until then."""
     try:
         cluster.run(cluster.client.connect())
     except AuthFailedError as error:  # The restored data has the passwords of its time.
