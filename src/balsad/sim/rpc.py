@@ -5,6 +5,10 @@
     Endpoint      the member's methods, and the calls that are open
 
 Responses are buffered until the member flushes, as on a socket.
+
+The client calls `Endpoint.begin`, which runs the member's handler. Each response becomes an *action*, a function that
+passes it to the `ResponseSink`. It goes from `SimCall._queue` to `Endpoint.queue`, and at the next `Endpoint.flush` to
+`Line.carry`, which runs it at the client after the network's delay.
 """
 
 from __future__ import annotations
@@ -39,6 +43,7 @@ REFUSED: Final = -2
 PIECE_BYTES: Final = 8 * 1024
 """Bytes of past events that a watcher gets at once, as from a member with many such watchers."""
 PIECE_S: Final = 0.02
+"""The time that a client takes to read one piece of a response."""
 HEAVY: Final = 8 << 20
 """The backlog in bytes that is reported for a client that does not read."""
 
@@ -67,6 +72,8 @@ class SimCall(Call):
     """
 
     def __init__(self, endpoint: Endpoint, headers: Headers, responses: ResponseSink, line: Line) -> None:
+        # `Call.__init__` needs a connection, so it is not called. The next lines give the fields of `Call` their
+        # initial values; transport/call.py describes them. The simulator's own fields begin with `_pieces`.
         self.headers = headers
         self.begun = self.closed = self.recv_closed = self.headers_sent = False
         self.send_used = self.timer_tick = 0
@@ -77,13 +84,13 @@ class SimCall(Call):
         self.handler = None
         self.lane = None
         self.charge = 0
-        self._pieces: list[bytes] = []
+        self._pieces: list[bytes] = []  # the parts of a response that is sent in pieces
         self.endpoint = endpoint
         self.responses = responses
         self.line = line
         self.arrives_last = 0.0  # when the last response arrives at the client; later ones do not overtake it
         self.reads = True  # False while the client has stopped reading
-        self._unread: list[Callable[[], None]] = []
+        self._unread: list[Callable[[], None]] = []  # the actions that are held back meanwhile
 
     @property
     def peer_name(self) -> str:
@@ -104,6 +111,7 @@ class SimCall(Call):
         self.finish()
 
     def capacity(self, most: int) -> int:
+        """Return how many bytes the application may send now; 0 if the backlog exceeds `most`."""
         # The simulator does not count unread bytes.
         return 0 if self.pending_bytes > most else PIECE_BYTES
 
@@ -115,9 +123,11 @@ class SimCall(Call):
         self.send(head + bytes(body))
 
     def begin_pieces(self, length: int) -> None:
+        """Begin a large response. Its pieces are collected, and the client gets them as one message."""
         self.send_used = length  # there is no window here, so this keeps the length for `end_pieces`
 
     def send_piece(self, data: bytes, start: int) -> int:
+        """Take all of `data` from `start` on, and report it as pending for PIECE_S. Returns the end of `data`."""
         # Each piece takes time, so that compactions and snapshots come in between.
         self._pieces.append(data[start:])
         self.pending_bytes = len(data)
@@ -125,6 +135,7 @@ class SimCall(Call):
         return len(data)
 
     def _on_piece_read(self) -> None:
+        """Clear the backlog, and let the application send its next piece."""
         self.pending_bytes = 0
         if self.on_drained is not None:
             self.on_drained()
@@ -141,15 +152,18 @@ class SimCall(Call):
         """Messages arrive whole."""
 
     def waits_for_budget(self) -> bool:
+        """Return False: the simulator has no limit on the unread data of all clients."""
         return False
 
     def drop_pending(self) -> None:
         self._pieces.clear()
 
     def _defer(self, method: Method, message: bytes) -> bool:
+        """Return False: a simulated call is never delayed because its client has too much to read."""
         return False
 
     def _end(self, code: int, text: str, response: bytes = b"") -> None:
+        """Close the call, and queue its status for the client."""
         self.closed = True
         self.endpoint.calls.pop(self, None)
         self._queue(lambda: self.responses.on_end(code, text))
@@ -196,6 +210,7 @@ class Endpoint:
         self._flush_is_due = False
 
     def headers(self, path: str, token: bytes) -> Headers:
+        """Return the request headers for a method and a token. As in the real transport, calls share them."""
         cached = self._headers.get((path, token))
         if cached is None:
             metadata = {b"token": token} if token else {}
@@ -219,6 +234,7 @@ class Endpoint:
         call = SimCall(self, headers, responses, line)
         self.calls[call] = None
         on_open(call)
+        # Only a streaming method has a factory. It makes the handler that gets the stream's messages.
         if method.factory is not None:
             method.calls += 1
             call.begun = True
@@ -230,6 +246,7 @@ class Endpoint:
         call.on_message(message)
 
     def queue(self, call: SimCall, action: Callable[[], None]) -> None:
+        """Buffer an action. It is sent in the next event-loop iteration, unless the member flushes before that."""
         self._ready.append((call, action))
         if not self._flush_is_due:
             self._flush_is_due = True

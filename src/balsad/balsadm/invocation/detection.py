@@ -4,6 +4,10 @@
     an https endpoint without files    the CA and the certificate of the member there, read over ssh if necessary
 
 Whatever flags, ETCDCTL_* or the cluster file set stays as it is. No member needs to run.
+
+`detect_cluster` handles the first row, and `borrow_certificates` the second. `given` is the connection as the flags and
+files describe it. A member `is_configured` if its settings name a URL. It is *isolated* if it runs in a container with
+its own network, which this machine reaches through `ContainerRoutes`.
 """
 
 from __future__ import annotations
@@ -51,7 +55,12 @@ _VISIT_S: Final = 10.0
 
 
 def detect_cluster(given: Connection, texts: Texts, command: str) -> Connection:
-    """For a connection without endpoints. If this machine has no member, it keeps 127.0.0.1:2379: maybe a tunnel."""
+    """Complete a connection that has no endpoints with those of this machine's cluster.
+
+    Without a member here, it keeps the default 127.0.0.1:2379, which may be a tunnel. If the cluster is ambiguous or
+    unreachable, the result carries the problem in `detected.refusal`. `command` is for that problem's advice.
+    """
+    # A distribution of Kubernetes, such as k3s, has its own endpoints and TLS files.
     if distribution := find_local_distribution():
         installer, settings = distribution
         detected = Detected(member="etcd", source=installer.value)
@@ -99,9 +108,11 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     has_data = _has_data(first.server, stored)
     if not first.is_running or (stored and not has_data):  # it may run on a list with which it can never join
         peers = peers or initial
+    # A rebuild may have stopped this member, or still wait for others. Its settings may then name only itself, so the
+    # peers in the rebuild's record on this host are added, unless the stored list has a single member.
     records = read_local_records(first.server.data_dir)
     is_rebuilding = records.retirement is not None or bool(records.rebuild and records.rebuild.waiting)
-    if is_rebuilding and records.rebuild is not None and len(stored) != 1:  # its settings may name only itself
+    if is_rebuilding and records.rebuild is not None and len(stored) != 1:
         others = [member for member in records.rebuild.members if member.name != first.server.name]
         peers += _first_client_urls(others)
     endpoints = tuple(dict.fromkeys([*own, *_usable_from_here(peers, first, has_isolated=bool(isolated))]))
@@ -113,6 +124,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         is_running=first.is_running,
         stored_members=stored,
         may_have_waiting_member=is_rebuilding,
+        # The next two are read only if the stored list names no other member.
         load_balancer=_load_balancer(first.server) if len(stored) <= 1 else "",
         stored_revision=_stored_revision(first.server) if len(stored) == 1 else None,
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
@@ -151,7 +163,10 @@ def _local_members(members: Sequence[InstalledMember], stored: Sequence[KnownMem
 
 
 def _has_data(server: EtcdServer, stored: Sequence[KnownMember]) -> bool:
-    """A first start that has not joined a cluster leaves files too: an empty database, and perhaps a WAL."""
+    """Whether the member has ever been part of a cluster: a stored member has published its URLs, or it has writes.
+
+    Files alone do not show that. A first start that has not joined a cluster leaves an empty database too.
+    """
     if not os.path.isdir(f"{server.data_dir}/member"):
         return False
     return any(member.client_urls for member in stored) or _stored_revision(server) not in (0, EMPTY_REVISION)
@@ -286,7 +301,11 @@ def _listens_at(server: EtcdServer, url: str) -> bool:
 
 
 def client_files(server: EtcdServer, machine: Machine) -> dict[str, str]:
-    """Its CA, and the first of its certificates that a client may present."""
+    """Return the paths `cacert`, `cert` and `key` with which a client reaches the server; empty without TLS.
+
+    The candidates are kubeadm's health check certificate, and the server's own, client and peer certificates. The first
+    one that a client may present is taken, or else the server's own.
+    """
     if not any(url.startswith("https") for url in server.endpoints):
         return {}
     ca = server.path("trusted-ca-file") or server.path("peer-trusted-ca-file")

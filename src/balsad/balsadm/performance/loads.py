@@ -1,4 +1,11 @@
-"""Tables of load by name. Names form a tree: a prefix is part of a shorter one, and a connection of its host."""
+"""Tables of load by name, where a name is a key prefix or a client's address.
+
+A `Load` has sums of reads and writes, and the number of open watches. Its `weight` ranks it by calls and bytes. The
+names of a table form a tree, whose root is OTHER. A `Parent` function gives the next name towards the root:
+
+    parent_prefix   /registry/pods/ -> /registry/ -> OTHER
+    parent_client   10.0.0.7:41234 -> 10.0.0.7 -> OTHER
+"""
 
 from __future__ import annotations
 
@@ -29,6 +36,7 @@ def parent_client(client: str) -> str:
 
 
 def total(tables: Iterable[Loads]) -> dict[str, Load]:
+    """Add up several tables by name."""
     sums: dict[str, Load] = defaultdict(Load)
     for table in tables:
         for name, load in table.items():
@@ -37,9 +45,13 @@ def total(tables: Iterable[Loads]) -> dict[str, Load]:
 
 
 def increase(before: Loads, after: Loads) -> dict[str, Load]:
-    """The difference of two readings of a member's counters. A row that shrank was evicted, and started again."""
+    """Return the difference of two readings of a member's counters, without the rows in which it is zero.
+
+    If a counter has shrunk, the member has evicted that row and started it again, so its new values count in full.
+    """
     changes = {}
     for name, load in after.items():
+        # `watches` is a current number and not a sum, so nothing is subtracted from it.
         previous = replace(before.get(name, Load()), watches=0)
         values = [new - old for new, old in zip(load.values(), previous.values(), strict=True)]
         if any(values):
@@ -48,17 +60,19 @@ def increase(before: Loads, after: Loads) -> dict[str, Load]:
 
 
 def ranked(table: Loads) -> list[str]:
+    """Return the names, the heaviest load first."""
     return sorted(table, key=lambda name: (-table[name].weight, name))
 
 
 def totals_by_rank(table: Loads) -> list[dict[str, object]]:
-    """For JSON output."""
+    """Return the rows for JSON output, the heaviest first."""
     sums = ("reads", "read_bytes", "writes", "write_bytes")
     return [{"name": name, **{field: round(getattr(table[name], field)) for field in sums}} for name in ranked(table)]
 
 
 def trimmed(table: Loads, parent: Parent, rows_max: int = ROWS_MAX) -> Loads:
     """At most `rows_max` rows with the same sum: the lightest ones are added to their parents."""
+    # Each pass moves the light rows one level up. It leaves a quarter of the rows free for their parents.
     while len(table) > rows_max:
         kept = set(ranked(table)[: rows_max * 3 // 4])
         table = total({name if name in kept else parent(name): load} for name, load in table.items())
@@ -66,7 +80,8 @@ def trimmed(table: Loads, parent: Parent, rows_max: int = ROWS_MAX) -> Loads:
 
 
 def dominant(table: Loads, parent: Parent, measure: Callable[[Load], float]) -> str:
-    """The most specific name behind most of a measure; OTHER if it is spread out."""
+    """Return the most specific name that has over 60% of a measure, with the names below it; OTHER if none has."""
+    # Each amount counts for its name and for all ancestors, so `sums[OTHER]` is the total.
     sums: dict[str, float] = defaultdict(float)
     for name, load in table.items():
         amount = measure(load)

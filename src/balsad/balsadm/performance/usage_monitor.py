@@ -1,4 +1,8 @@
-"""Reads a member's host in the background, as often as a CPU budget allows, and derives rates from the readings."""
+"""Reads a member's host in the background, as often as a CPU budget allows, and derives rates from the readings.
+
+A *reading* runs a script on the host, and returns a `UsageReport`. On request it includes the *socket table*, which
+lists the connections of the member's clients. Rates need a *pair* of consecutive readings.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ CORES_MAX: Final = 0.004
 _BURST_S: Final = 60.0
 """The budget of this time can be spent at once."""
 _LOGIN_S: Final = 0.02
-"""The CPU time of a call that its script cannot measure."""
+"""An estimate of the CPU time that a reading takes besides what its script measures, such as for the login."""
 _VOLUME_READINGS: Final = 30
 
 
@@ -30,43 +34,54 @@ class UsageMonitor:
     def __init__(self, host: HostProbe) -> None:
         self.usage: HostUsage | None = None
         self.addresses: Addresses | None = None
-        """None until two consecutive readings have listed the sockets."""
+        """The traffic by client address; None until two consecutive readings have listed the sockets."""
         self.error: Problem | None = None
         self.sockets_error = ""
         self._host = host
         self._call: Future[tuple[UsageReport, float]] | None = None
+        """The reading that was begun and is not collected yet."""
         self._last: tuple[UsageReport, float] | None = None
         """The latest report and its monotonic time."""
         self._has_rates = False
+        """Whether a pair of readings of the present process is complete."""
         self._affordable_at = float("-inf")
         """When the budget allows the next reading. Each reading defers it by its CPU time divided by CORES_MAX."""
         self._retry_at = float("-inf")
+        """After a failed reading, none begins before this time."""
         self._used: dict[str, deque[tuple[float, int]]] = defaultdict(lambda: deque(maxlen=_VOLUME_READINGS))
+        """By volume path: the time and the used bytes of its recent readings."""
 
     @property
     def is_reading(self) -> bool:
         return self._call is not None and not self._call.done()
 
     def forget_process(self) -> None:
-        """The member has restarted."""
+        """Discard the readings, because the member has restarted or could not be read."""
         self.usage, self.addresses, self._last, self._has_rates = None, None, None, False
         self._retry_at = float("-inf")
 
     def begin(self, pause_s: float, *, wants_clients: bool) -> None:
-        """Start a reading if one is due. A reading that completes a pair, and so yields the first rates, always is."""
+        """Start a reading in a thread, if one is due and the CPU budget allows it.
+
+        One is due `pause_s` after the previous one, or at once if a wanted socket table is missing (`wants_clients`). A
+        reading that completes a pair, and so yields the first rates or the first traffic, ignores the pause and the
+        budget.
+        """
         now = time.monotonic()
         if self._call is not None or now < self._retry_at:
             return
         last, read_at = self._last or (None, float("-inf"))
-        has_table = wants_clients and last is not None and last.sockets is not None
-        completes_pair = last is not None and (not self._has_rates or (has_table and self.addresses is None))
-        lacks_table = wants_clients and not has_table and not self.sockets_error
-        is_due = lacks_table or now >= read_at + pause_s
+        has_socket_table = wants_clients and last is not None and last.sockets is not None
+        completes_pair = last is not None and (not self._has_rates or (has_socket_table and self.addresses is None))
+        lacks_socket_table = wants_clients and not has_socket_table and not self.sockets_error
+        is_due = lacks_socket_table or now >= read_at + pause_s
         if completes_pair or (is_due and now >= self._affordable_at):
-            query = UsageQuery(last_exit=last is None, sockets=wants_clients, closed_sockets=has_table)
+            # Only the first reading asks how the previous process has ended. Closed sockets matter only in a pair.
+            query = UsageQuery(last_exit=last is None, sockets=wants_clients, closed_sockets=has_socket_table)
             self._call = in_thread(lambda: (self._host.read_usage(query), time.monotonic()))
 
     def collect(self, own_sockets: Collection[str]) -> None:
+        """Update the public attributes if a reading has finished. `own_sockets`, the sampler's, are left out."""
         if self._call is None or not self._call.done():
             return
         call, self._call = self._call, None
@@ -76,6 +91,7 @@ class UsageMonitor:
             self.forget_process()
             self.error, self._retry_at = problem, time.monotonic() + RETRY_S
             return
+        # Charge the reading to the budget. Unused budget accumulates for at most _BURST_S.
         self._affordable_at = max(self._affordable_at, at - _BURST_S) + (report.cost_s + _LOGIN_S) / CORES_MAX
         usage = replace(report.usage, volumes=tuple(self._with_growth(volume, at) for volume in report.usage.volumes))
         self.error, self.sockets_error, self.addresses = None, report.sockets_error, None
@@ -83,7 +99,9 @@ class UsageMonitor:
             before, seconds = self._last[0], at - self._last[1]
             usage = replace(
                 usage,
+                # The share of the interval in which the member's CPU was throttled.
                 throttled=min(1.0, max(0.0, report.throttled_s - before.throttled_s) / seconds),
+                # Only the first reading finds this out, so it is carried forward while it is recent.
                 was_killed=self.usage.was_killed and usage.uptime_s <= KILL_REPORTED_S,
             )
             if before.sockets is not None and report.sockets is not None:
@@ -92,7 +110,10 @@ class UsageMonitor:
         self.usage, self._last = usage, (report, at)
 
     def _with_growth(self, volume: Volume, at: float) -> Volume:
-        """Add how fast it fills. The slower half of the recent readings counts, so that one new file is no trend."""
+        """Add how fast a volume fills, in bytes per second.
+
+        The recent readings are split into two halves, and the slower half counts, so that one new file is no trend.
+        """
         readings = self._used[volume.path]
         readings.append((at, volume.used))
         if len(readings) < 3:

@@ -1,4 +1,8 @@
-"""A certificate as a link of a chain: parsed as strictly as by Go, with all fields that `chain` checks.
+"""A certificate as a link of a chain: parsed as strictly as by Go, with all fields that chain.py checks.
+
+Certificates are encoded in DER, where each element has a tag and a content. `content(data)` returns the content of the
+first element, and `children(data)` splits a content into (tag, content) pairs. The base class supplies `extensions`,
+the DER value of each extension by its object identifier, and `critical`, the identifiers of the critical ones.
 
 Source: RFC 5280, 4.1 and 4.2; Go crypto/x509 parser.go.
 """
@@ -13,16 +17,22 @@ from balsad.base.tls.constraints import NameConstraints, parse_alternative_names
 from balsad.base.tls.der import BOOLEAN, INTEGER, children, content
 from balsad.base.tls.policies import POLICY_EXTENSIONS, Policies
 
+# The object identifiers of extensions.
 _BASIC_CONSTRAINTS: Final = b"\x55\x1d\x13"
 _NAME_CONSTRAINTS: Final = b"\x55\x1d\x1e"
 _CRL_POINTS: Final = b"\x55\x1d\x1f"
 _AUTHORITY_ACCESS: Final = b"\x2b\x06\x01\x05\x05\x07\x01\x01"
 _NEVER_CRITICAL: Final = frozenset((AUTHORITY_KEY, SUBJECT_KEY, _AUTHORITY_ACCESS))
 _HANDLED: Final = frozenset((KEY_USAGE, PURPOSES, _BASIC_CONSTRAINTS, _CRL_POINTS, *POLICY_EXTENSIONS))
+"""The extensions that may be critical whatever their content."""
 _EMPTY: Final = b"\x30\x00"
+"""An empty DER sequence, which stands in for a missing extension."""
 _FULL_NAME: Final = 0xA0
+"""The tag [0]. In a CRL distribution point, it marks both the point's name and the full name within that."""
 _UTC_TIME: Final = 0x17
 _CERT_SIGN: Final = 0x04
+"""The bit keyCertSign of the key usage."""
+# The DER tags of the string types that a name may use. The others below are UTF8, T61, IA5 and BMP strings.
 _NUMERIC, _PRINTABLE = 0x12, 0x13
 _ENCODINGS: Final = {
     0x0C: "utf-8",
@@ -33,6 +43,7 @@ _ENCODINGS: Final = {
     0x1E: "utf-16-be",
 }
 _ALPHABETS: Final = {_NUMERIC: b"0123456789 ", _PRINTABLE: b"abcdefghijklmnopqrstuvwxyz0123456789 '()+,-./:=?*&"}
+"""The characters that these two types allow, after conversion to lower case."""
 
 
 class Link(Certificate):
@@ -45,12 +56,15 @@ class Link(Certificate):
         extensions = self.extensions
         self.not_before, self.not_after = (_time(*field) for field in children(self.validity))
         self.has_supported_key = has_supported_key(self)
+        # The basic constraints have an optional BOOLEAN (is it a CA?) and an optional INTEGER (the path length). In
+        # DER, true is ff, and an integer is negative if its first bit is set.
         basic = dict(children(content(extensions.get(_BASIC_CONSTRAINTS, _EMPTY))))
         has_negative_length = basic.get(INTEGER, b"") >= b"\x80"
         if basic.get(BOOLEAN) not in (None, b"\x00", b"\xff") or has_negative_length:
             raise ValueError("invalid basic constraints")
         self.is_ca = basic.get(BOOLEAN) == b"\xff"
         self.path_length = int.from_bytes(basic[INTEGER]) if INTEGER in basic else None
+        # The first byte of a bit string only counts its unused bits. Without any usage bit, every usage is allowed.
         has_usage = any(content(extensions.get(KEY_USAGE, _EMPTY))[1:])
         self.may_sign = bool((self.key_usage or 0) & _CERT_SIGN) or not has_usage
         self.alternative_names = parse_alternative_names(extensions.get(ALTERNATIVE_NAMES, _EMPTY))
@@ -59,6 +73,7 @@ class Link(Certificate):
 
     @property
     def has_unhandled_extension(self) -> bool:
+        """Whether it has a critical extension that is not checked here, so that it must be rejected."""
         unhandled = self.critical - _HANDLED
         if self.alternative_names:
             unhandled.discard(ALTERNATIVE_NAMES)
@@ -67,10 +82,12 @@ class Link(Certificate):
         return bool(unhandled)
 
     def _check_syntax(self) -> None:
+        """Raise ValueError for the defects on which Go's parser fails."""
         if self.serial < 0:
             raise ValueError("negative serial number")
         if not 1 <= self.version <= 3:
             raise ValueError("invalid version")
+        # A certificate consists of the signed part, the signature's algorithm, and the signature.
         _, (_, outer_algorithm), _ = children(content(self.der))
         if outer_algorithm != self.algorithm:
             raise ValueError("inner and outer signature algorithm identifiers don't match")
@@ -83,14 +100,14 @@ class Link(Certificate):
             if name is not None and _FULL_NAME not in dict(children(name)):
                 raise ValueError("invalid CRL distribution point")
         for _, access in children(content(self.extensions.get(_AUTHORITY_ACCESS, _EMPTY))):
-            content(access)
-        # These are parsed on access.
+            content(access)  # raises if the entry is malformed
+        # These properties parse their extensions when they are read, and raise if one is malformed.
         _ = self.purposes, self.authority_key, self.subject_key
         for tag, value in attribute_values(self.subject) + attribute_values(self.issuer):
             has_foreign_characters = tag in _ALPHABETS and value.lower().translate(None, _ALPHABETS[tag])
             if tag not in _ENCODINGS or has_foreign_characters:
                 raise ValueError("invalid attribute value in a name")
-            value.decode(_ENCODINGS[tag])
+            value.decode(_ENCODINGS[tag])  # raises UnicodeDecodeError, which is a ValueError
 
 
 def attribute_values(name: bytes) -> list[tuple[int, bytes]]:
@@ -100,6 +117,7 @@ def attribute_values(name: bytes) -> list[tuple[int, bytes]]:
 
 
 def _time(tag: int, value: bytes) -> str:
+    """Convert a DER time to YYYYMMDDhhmmssZ. The two-digit year of a UTCTime is from 1950 to 2049."""
     if tag == _UTC_TIME:
         value = (b"19" if value >= b"50" else b"20") + value
     if not value[:14].isdigit() or value[14:] != b"Z":

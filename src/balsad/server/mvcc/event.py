@@ -1,4 +1,9 @@
-"""Watch events, one for each change, and their batches."""
+"""Watch events, one for each change, and their batches.
+
+`kv` is always an encoded KeyValue. Events are encoded by hand as mvccpb.Event, whose fields have these tags:
+
+    [08 01: the type DELETE]   12 LENGTH kv   [1a LENGTH prev_kv]
+"""
 
 from __future__ import annotations
 
@@ -67,6 +72,7 @@ class _Creation(Event):
 
 
 def put_event(key: bytes, kv: bytes, mod_revision: int) -> Event:
+    # A put creates its key if the key's create revision is the put's own revision.
     if create_and_version(kv)[0] == mod_revision:
         return _Creation(False, key, kv, mod_revision)
     return Event(False, key, kv, mod_revision)
@@ -74,6 +80,7 @@ def put_event(key: bytes, kv: bytes, mod_revision: int) -> Event:
 
 def delete_event(key: bytes, tombstone: bytes, mod_revision: int) -> Event:
     """The event of a delete, made from the stored tombstone, which has only the key."""
+    # 18 is the tag of the KeyValue's field mod_revision.
     return Event(True, key, tombstone + b"\x18" + uvarint(mod_revision), mod_revision)
 
 
@@ -97,14 +104,19 @@ class WatchBatch:
         self.sizes: array[int] | None = None
 
     def decoded(self, mod_revision: int) -> WatchBatch:
-        """The batch of a large revision with `events`."""
+        """Return an equal batch with `events`, for the batch of a large revision, which has only `encoded`.
+
+        `mod_revision` is the revision of all its events.
+        """
         events: list[Event] = []
         body = self.encoded
         end = 0
         while end < len(body):
+            # Each event is a field of the response: a tag of one byte, a length, and the event as shown above.
             size, start = read_uvarint(body, end + 1)
             end = start + size
             is_delete = body.startswith(_DELETE_HEAD, start)
+            # Skip the event's head, and read the length of its KeyValue.
             size, start = read_uvarint(body, start + len(_DELETE_HEAD if is_delete else _PUT_HEAD))
             kv = body[start : start + size]
             key = key_of(kv)

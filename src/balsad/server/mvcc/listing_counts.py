@@ -12,6 +12,9 @@ A page at the newest revision gets its count from the index, and leaves a mark t
 the rest of the range is counted.
 
 Source: our own; etcd walks all keys of the range for every page.
+
+A *listing* is a pair of a revision and a range end. range_job.py calls `mark_newest` for a page at the newest revision.
+For a page at an older one it calls `rest`, steps the result until it is complete, and calls `mark_old`.
 """
 
 from __future__ import annotations
@@ -29,8 +32,10 @@ REST_KEYS_MIN: Final = 64
 NEAR_KEYS: Final = 16
 """A mark this close to a page is taken to be from the previous page, and is moved."""
 _END_BYTES_MAX: Final = 4096
+"""A listing with a longer range end gets no marks, which bounds the memory of the tables."""
 
 _Table = dict[tuple[int, bytes], dict[bytes, int]]
+"""The marks by listing, the least recently marked first. Each mark maps a key to the count from that key on."""
 
 
 class RestCount:
@@ -44,6 +49,8 @@ class RestCount:
         self.mark = mark
         self._index = index
         self._revision = revision
+        # The keys in [_start, _stop) are between `key` and the mark. They are subtracted from the count of an earlier
+        # mark, and added to that of a later one.
         if mark and mark < key:
             self._start, self._stop, self._sign = mark, key, -1
         else:
@@ -56,6 +63,7 @@ class RestCount:
         if not self.gap_keys:
             return True
         stop, is_last = self._index.slice_end(self._start, self._stop, keys_max)
+        # The third result of `select` is the number of keys that exist at the revision, regardless of the limit 1.
         self.count += self._sign * self._index.select(self._start, stop, self._revision, 1)[2]
         self._start = stop
         return is_last
@@ -67,7 +75,8 @@ class ListingCounts:
     __slots__ = ("_begun", "_continued")
 
     def __init__(self) -> None:
-        # Most pages at the newest revision have no successor. They must not displace listings that are in progress.
+        # `_begun` has the listings with pages only at the newest revision. Most of those are never continued, so they
+        # must not displace the listings in `_continued`, which have had a page at an old revision.
         self._begun: _Table = {}
         self._continued: _Table = {}
 
@@ -76,6 +85,7 @@ class ListingCounts:
         return sum(map(len, self._begun.values())) + sum(map(len, self._continued.values()))
 
     def forget_before(self, revision: int) -> None:
+        """Drop the marks of all revisions below this one."""
         for table in (self._begun, self._continued):
             for listing in [listing for listing in table if listing[0] < revision]:
                 del table[listing]
@@ -83,6 +93,8 @@ class ListingCounts:
     def rest(self, index: KeyIndex, revision: int, key: bytes, end: bytes) -> RestCount:
         """Begin to count from `key`, a key of the range, at the nearest mark or at the range's end."""
         marks = self._continued.get((revision, end)) or self._begun.get((revision, end)) or {}
+        # Find the closest mark on each side of `key`, and take the one with fewer keys to scan. Without a later mark,
+        # the end of the range serves as one, with the count 0.
         before = after = b""
         for mark in marks:
             if mark <= key:
@@ -103,10 +115,12 @@ class ListingCounts:
 
     def mark_old(self, revision: int, end: bytes, page: list[bytes], rest: RestCount) -> None:
         """Record a page at an old revision, with the finished count from its first key on."""
+        # The listing has been continued, so its marks move to the other table.
         begun = self._begun.pop((revision, end), None)
         if begun is not None:
             self._continued[revision, end] = begun
         marks = self._continued.get((revision, end))
+        # The mark that this page has started from is its predecessor's, and is replaced below.
         if marks is not None and rest.gap_keys <= NEAR_KEYS:
             marks.pop(rest.mark, None)
         if marks is not None or rest.count - len(page) >= REST_KEYS_MIN:
@@ -114,11 +128,12 @@ class ListingCounts:
 
 
 def _mark(table: _Table, revision: int, end: bytes, page: list[bytes], count: int) -> None:
+    """Set a mark at the page's last key. `count` is from the page's first key on. The oldest entries are evicted."""
     if len(end) > _END_BYTES_MAX:
         return
-    marks = table.pop((revision, end), {})
+    marks = table.pop((revision, end), {})  # inserting it again makes it the newest
     table[revision, end] = marks
-    marks[page[-1]] = count - len(page) + 1
+    marks[page[-1]] = count - len(page) + 1  # the keys after the page, and its last key
     if len(marks) > MARKS_MAX:
         del marks[next(iter(marks))]
     if len(table) > LISTINGS_MAX:

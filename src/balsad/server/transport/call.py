@@ -29,14 +29,14 @@ if TYPE_CHECKING:
     from balsad.server.transport.http2_base import Http2Base
     from balsad.server.transport.protocols import StreamHandler
 
-# A whole response is HEADERS, DATA and trailers; only stream id, length and message vary. The constant parts in order:
-# before the first stream id, before the second one and before the message (both by length), before the third one.
+# A response is three frames (HEADERS, DATA, trailers), made of: START id MIDDLE id PREFIX message TRAILER id OK_BLOCK.
+# A MIDDLE has the header block and the DATA frame's length, a PREFIX gRPC's message head. Both are by message size.
 RESPONSE_START: Final = frame(HEADERS, FLAG_END_HEADERS, 0, RESPONSE_BLOCK)[:5]
 RESPONSE_MIDDLES: Final = [RESPONSE_BLOCK + pack_u32(size + 5 << 8) + b"\0" for size in range(1024)]
 RESPONSE_PREFIXES: Final = [b"\0" + pack_u32(size) for size in range(1024)]
 RESPONSE_TRAILER: Final = frame(HEADERS, FLAG_END_HEADERS | FLAG_END_STREAM, 0, OK_BLOCK)[:5]
-pack_message: Final = Struct(">IBIBI").pack
-pack_message_head: Final = Struct(">BI").pack
+pack_message: Final = Struct(">IBIBI").pack  # a DATA frame's length << 8, flags and stream id, then a message head
+pack_message_head: Final = Struct(">BI").pack  # what precedes each gRPC message: is it compressed, and its length
 
 
 def whole_response(stream_id: int, message: bytes) -> bytes:
@@ -96,13 +96,13 @@ class Call(Stream):
     began: float
     """The time at which it was passed to the application, for methods whose calls are timed."""
     asked: bytes | None
-    """The request, for methods whose calls are tracked (`Method.note_ends`); for a stream the last message."""
+    """The request, or a stream's last message. It is set only if `Method.on_end` must be called when the call ends."""
     plain_key: bytes = b""
     """The key of a tracked put of only key and value."""
     user: str = ""
     """The name of the user, set by the application."""
     prepared: Any
-    """The result of the method's `fast`, if that was not a response."""
+    """What the method's fast path (`Method.fast`) has left for the handler, if it could not respond by itself."""
     lane: Lane | None  # the admission lane of a call that started at once; a delayed one has a `ticket` instead
     charge: int
     """The bytes charged to `lane` by a call that has no ticket."""
@@ -185,17 +185,17 @@ class Call(Stream):
         method.ok += 1
         method.bytes_out += size - MESSAGE_HEAD_SIZE
         self._sample(method, size - MESSAGE_HEAD_SIZE)
-        if self.began:
+        if self.began:  # the call is timed
             self._observe(method, failed=False)
         if self.asked is not None and method.on_end is not None:
             method.on_end(self, 0, "", message)
         if self.on_cancel is not None:
             self.detach()
-        if self.timer_tick or connection.goaway_sent:
+        if self.timer_tick or connection.goaway_sent:  # a deadline's timer or a shutdown needs the full clean-up
             connection.forget(self)
         else:
             del connection.streams[stream_id]
-        if not connection.is_dirty:
+        if not connection.is_dirty:  # no write is scheduled yet; `mark` schedules one
             connection.reset_ping_strikes = True
             connection.mark()
 
@@ -376,7 +376,7 @@ class Call(Stream):
         method = self.headers.method
         assert method is not None
         method.bytes_in += len(message)
-        if method.handler is None:
+        if method.handler is None:  # a streaming method: each call has its own handler
             method.messages_in += 1
             if self.asked is not None:
                 self.asked = message
@@ -423,12 +423,12 @@ class Call(Stream):
         self.submit(method, message)
 
     def submit(self, method: Method, message: bytes) -> None:
-        """Pass a unary call to its handler as soon as its lane has space."""
+        """Pass a unary call to its handler once its lane has space. A lane is a memory limit that calls share."""
         size = len(message)
         lane = method.small_lane if size <= SMALL_BYTES else method.large_lane
         if lane is not None:
             size += REQUEST_OVERHEAD
-            if lane.used_bytes > lane.limit_bytes or lane.delayed or lane.is_indirect:
+            if lane.used_bytes > lane.limit_bytes or lane.delayed or lane.is_indirect:  # it may have to wait
                 kind = _priority_kind(method, message)
                 if kind:
                     lane = lane.admission.small_lane(kind, lane.is_indirect)
@@ -541,7 +541,7 @@ class Call(Stream):
         self.detach()
 
     def _keep(self, data: bytes, pos: int, need: int) -> None:
-        self.chunks = bytearray(data[pos:] if pos else data)
+        self.chunks = bytearray(data[pos:] if pos else data)  # an incomplete message, until it has `need` bytes
         self.chunk_need = need
         self.connection.count_partial(len(self.chunks))
 
@@ -584,13 +584,13 @@ class Call(Stream):
             method.count_failed(code)
         if self.began:
             self._observe(method, code != 0)
-        self._sample(method, self.streamed_bytes or response_bytes)
+        self._sample(method, self.streamed_bytes or response_bytes)  # for the counters of load by prefix and client
 
     def _sample(self, method: Method, response_bytes: int) -> None:
         request = self.message
         if request is not None:
             size = len(request) + response_bytes
-            if method.calls_to_skip and size < ALWAYS_SAMPLED_BYTES:
+            if method.calls_to_skip and size < ALWAYS_SAMPLED_BYTES:  # of the small calls, only a sample is reported
                 method.calls_to_skip -= 1
             elif method.on_sample is not None:
                 method.on_sample(self.connection, self.headers, request, size, self.read_at)

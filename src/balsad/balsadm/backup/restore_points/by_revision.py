@@ -2,6 +2,11 @@
 
 A `RestorePoint` is a full backup (a *base*) and the segments that extend it to a revision. A `Refusal` is raised for a
 request that cannot be met exactly, and carries the nearest point as an alternative. See resolver.py.
+
+A *timeline* is one unbroken history of the cluster, and `stored` is what the target has of one. `stored.reached` is its
+highest known revision, restorable or not, and `stored.segments_end` is the last revision that an archiver has stored,
+even if that segment is missing now. A timeline `has_diverged` if it provably does not continue the previous one, as
+after a restore. It begins at `start_revision`, and is proved to share the previous one's data up to `fork_revision`.
 """
 
 from __future__ import annotations
@@ -44,7 +49,10 @@ def last_stored(timelines: Sequence[StoredTimeline]) -> RestorePoint | None:
 
 
 def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeline:
-    """The current timeline, or an earlier one as long as the revision number is unambiguous."""
+    """Return the newest timeline that has this revision, or the current one if none has.
+
+    Raises Refusal if the number is ambiguous, because it may stand for different data in two timelines.
+    """
     # The search goes back from the newest timeline. Once it has passed a break after which this revision number may
     # have been reused, a match is only offered as the alternative of a refusal.
     is_unambiguous = True
@@ -65,6 +73,7 @@ def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeli
             )
         # Before a break without a revision bump, the same numbers may stand for other data.
         start = timeline.start_revision or min((base.revision for base in stored.bases), default=0)
+        # A LEGACY timeline was stored before timelines were recorded, so a break before it cannot be ruled out.
         may_follow_break = timeline.has_diverged or timeline.reason == Reason.LEGACY
         if may_follow_break and start - revision < _REVISION_BUMP:
             is_unambiguous = False
@@ -95,12 +104,14 @@ def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
         nearest = reach(before, segments, revision)
         # Between two full backups, revisions that no archiver stored are not a loss.
         was_stored = stored.listed_segments and stored.listed_segments[0].first <= revision <= stored.segments_end
-        is_newer = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
-        # `is_newer`: the timeline reached the revision after its last usable backup. In both cases, data was lost.
-        if nearest is not None and (was_stored or is_newer):
+        is_after_backups = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
+        # Data was lost if an archiver had stored the revision, or if the timeline reached it after its last usable
+        # backup. `nearest` is the closest restorable point below the revision.
+        if nearest is not None and (was_stored or is_after_backups):
             raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error
         if not stored.bases or not stored.timeline.start_revision <= revision <= stored.reached:
             raise Problem("no-chain", revision=revision, advice="") from error
+        # The revision existed, but was never stored. Offer the point below it, or else the oldest backup.
         alternative = RestorePoint(stored, nearest) if nearest else named_point(stored, stored.bases[-1].name)
         raise ChainRefusal("no-chain", alternative, revision=revision) from error
 
@@ -109,12 +120,12 @@ def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Re
     """The refusal for stored revisions after `point` that cannot be used, with the most specific cause."""
     first = point.revision + 1
     fields = {"timeline": stored.label, "first": first, "last": wanted, "count": wanted - point.revision}
-    if stored.is_directory_shared:
+    if stored.is_directory_shared:  # the segments of several clusters with one ID cannot be told apart
         return LossRefusal("loss-shared-directory", point, cluster_id=stored.timeline.cluster_id, **fields)
-    for name, gap in stored.distrusted.items():
+    for name, gap in stored.distrusted.items():  # the segments of these revisions have not reproduced that backup
         if gap.first <= first <= gap.last:
             return LossRefusal("loss-changes-differ", point, name=name, **fields)
-    if stored.segments_end < first:
+    if stored.segments_end < first:  # no segment ever had these revisions, so look for a backup that had them
         for backup in stored.backups:
             if not backup.is_usable and backup.manifest.revision >= first:
                 return LossRefusal("loss-backup-unusable", point, name=backup.name, **fields)
@@ -125,7 +136,11 @@ def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Re
 
 
 def check_directory(history: ClusterHistory, point: RestorePoint) -> None:
-    """Raises Refusal if the files that record the end of a point's timeline are missing."""
+    """Raise Refusal if the target may lack the end of the point's timeline.
+
+    That is so if its directory of segments is lost and may have had changes after the point's backup, or if the target
+    looks like an incomplete copy of another one.
+    """
     stored, base = point.stored, point.chain.base
     if stored.lacks_changes_after(base) and not stored.segments:
         raise LossRefusal("loss-all-segments", point, timeline=stored.label, name=base.name, url=history.url)
@@ -149,6 +164,6 @@ def named_point(stored: StoredTimeline, name: str, revision: int = 0) -> Restore
     base = stored.base_of(next(backup for backup in stored.backups if backup.name == name))
     if not revision or revision == base.revision:
         return RestorePoint(stored, Chain(base, (), base.revision), base.time_ms)
-    if base.compacted <= revision < base.revision:
+    if base.compacted <= revision < base.revision:  # the backup's own history has it
         return RestorePoint(stored, Chain(base, (), revision))
     return RestorePoint(stored, replace(at_revision(stored, revision).chain, users_from=base))

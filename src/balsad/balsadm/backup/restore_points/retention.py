@@ -11,6 +11,11 @@ backup, and the backup that its end is restored from, until `keep.replaced` afte
 that point-in-time recovery needs within `keep.changes` are kept whatever the other rules say.
 
 Damage never makes retention remove more, because the operator may put a good file back.
+
+Terms: a *timeline* is one unbroken history of the cluster, and `stored` is what the target has of one. Its `bases` are
+its usable full backups, the newest first. A *chain* is a base with the segments of changes that follow it. The *window*
+is the last `keep.changes`. An *observation* records the cluster's revision at a time, and a *delay* is a period whose
+changes have no exact times. A backup's state is "proven" once it has passed a restore test.
 """
 
 from __future__ import annotations
@@ -87,6 +92,7 @@ def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[s
     for stored in history.timelines:
         if keep.changes:
             names.update(_window_bases(stored, int((now - keep.changes).timestamp() * 1000)))
+        # A restored cluster without a backup of its own still depends on the backups of its keys and its users.
         if not stored.bases and stored is history.current and (source := restored_point(history, stored)):
             names |= {source.chain.base.name, source.chain.users_base.name}
     # Without the newest backup, even a failed one, the resolver could not tell that the end of a branch lacks data.
@@ -113,6 +119,8 @@ def _needed_by_branch(branch: Sequence[StoredTimeline], keep: Keep, now: datetim
     for backup in [backup for backup in backups if backup.manifest.v2][:1]:
         if not keep.replaced or now - backup.manifest.taken <= keep.replaced:
             names.add(backup.name)
+    # `end` is the furthest restorable point of the branch. Keep the backup of its keys, and the newest backup with the
+    # users that its timeline had last.
     if end := next(filter(None, map(furthest, reversed(branch))), None):
         names.add(end.chain.base.name)
         names |= {base.name for base in users_periods(end.stored)[-1].bases[:1]}
@@ -134,13 +142,16 @@ def _without_expired_branches(history: ClusterHistory, keep: Keep, now: datetime
 
 def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:
     """The backups that the times from `start_ms` on are restored from, where an archiver has recorded them."""
+    # The latest of these times is how far the archiver's records reach.
     times = [segment.time_ms for segment in stored.segments] + [seen.time_ms for seen in stored.observations]
     if max(times, default=0) < start_ms:
         return
     oldest_first = stored.bases[::-1]
+    # The candidates are the last backup before the window, and all backups within it.
     bases = [base for base in oldest_first if base.time_ms <= start_ms][-1:]
     bases += [base for base in oldest_first if base.time_ms > start_ms]
-    # The keys: each backup whose chain reaches further than those before it.
+    # The keys: the first candidate, and each later one whose chain reaches beyond the revision `covered` so far. A
+    # later backup without segments counts only if an observation has its revision.
     covered, seen_revisions = 0, {seen.revision for seen in stored.observations}
     for chain in longest_chains(bases, stored.usable_segments):
         if chain.revision > covered and (not covered or chain.segments or chain.revision in seen_revisions):
@@ -156,6 +167,7 @@ def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:
     for period in users_periods(stored):
         if period.bases and period.span.last_ms >= start_ms and period.span.first_ms <= max(times):
             yield period.bases[0].name
+            # If the state began within the window, its oldest backup is kept besides its newest.
             if period.span.first_ms >= start_ms:
                 yield period.bases[-1].name
 
@@ -167,6 +179,7 @@ def _by_preference(branch: Sequence[StoredTimeline]) -> list[Backup]:
 
 
 def expired_backups(history: ClusterHistory, keep: Keep, now: datetime) -> list[Backup]:
+    """The full backups that `kept` does not retain."""
     names = kept(history, keep, now)
     return [backup for backup in history.backups if backup.name not in names]
 
@@ -176,11 +189,13 @@ def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms:
     current = history.timelines[-1]
     # Until a restored cluster has its own backup, it depends on the timeline that it was restored from.
     source = None if current.bases else restored_point(history, current)
+    # A shared directory mixes the segments of several clusters with one ID, which cannot be told apart.
     if stored.is_directory_shared or (source is not None and source.stored is stored):
         return []
     segments = stored.listed_segments
     if stored.backups or stored is history.current:
         return expired(stored.bases, segments, before_ms)
+    # An earlier timeline without backups expires as a whole.
     return list(segments) if stored.last_time_ms < before_ms else []
 
 

@@ -5,6 +5,11 @@
     period                                     '---'    '---'    '-'    '-------->
 
 Between two periods the users are unknown. Those of the third period are known, but not stored.
+
+Each function that starts with `with_` takes a `RestorePoint`, whose keys come from the full backup `chain.base`, and
+decides which full backup supplies its users. `stored` is what the target has of one timeline, and `stored.bases` are
+its usable full backups, the newest first. An `AuthState` is the auth revision with the switch; its `is_enabled` is None
+if the switch was not recorded, and then `matches` either value.
 """
 
 from __future__ import annotations
@@ -37,8 +42,12 @@ class UsersPeriod:
 
 
 def users_periods(stored: StoredTimeline) -> list[UsersPeriod]:
-    """Oldest first. The last one has no end: an archiver records a change before it stores anything later."""
+    """Divide a timeline into periods with one state of authentication, the oldest first.
+
+    The last period has no end, because an archiver records a change of the users before it stores anything later.
+    """
     seen = [(observation, observation.auth) for observation in stored.all_observations if observation.auth]
+    # Sort by revision and time. Among simultaneous observations, the later state of authentication comes last.
     seen.sort(key=lambda pair: (pair[0].revision, pair[0].time_ms, pair[1].revision, bool(pair[1].is_enabled)))
     periods: list[UsersPeriod] = []
     for observation, auth in seen:
@@ -47,9 +56,9 @@ def users_periods(stored: StoredTimeline) -> list[UsersPeriod]:
             periods.append(UsersPeriod(auth, Span(revision, revision, time_ms, time_ms)))
         period = periods[-1]
         period.span = replace(period.span, last=revision, last_ms=max(period.span.last_ms, time_ms))
-        if auth.is_enabled is not None:
+        if auth.is_enabled is not None:  # prefer an observation that has recorded the switch
             period.auth = auth
-    if not periods:
+    if not periods:  # no state was ever recorded, so one period with all backups covers the whole timeline
         return [UsersPeriod(AuthState(0), Span(0, NO_LIMIT, 0, NO_LIMIT), stored.bases)]
     # The first period reaches back to the beginning if no user was changed before it, or if that cannot be known.
     if periods[0].auth.is_initial or any(base.auth is None for base in stored.bases):
@@ -61,6 +70,7 @@ def users_periods(stored: StoredTimeline) -> list[UsersPeriod]:
 
 
 def _belongs(base: Base, period: UsersPeriod) -> bool:
+    """Whether a backup has the period's users. One that has not recorded its users is judged by its revision alone."""
     is_inside = period.span.first <= base.revision <= period.span.last
     return is_inside and (base.auth is None or base.auth.matches(period.auth))
 
@@ -79,6 +89,7 @@ def with_users_of_revision(point: RestorePoint) -> RestorePoint:
 def with_users_of_time(point: RestorePoint, time_ms: int) -> RestorePoint:
     """The point, with the users that the cluster had at a time. Raises UnknownUsersError."""
     started = [period for period in users_periods(point.stored) if period.span.first_ms <= time_ms]
+    # Only the last period that has begun can contain the time. The list is empty for a time between two periods.
     containing = [period for period in started[-1:] if time_ms <= period.span.last_ms + TIME_TOLERANCE_MS]
     return _with_users(point, containing)
 
@@ -97,8 +108,10 @@ def _with_users(point: RestorePoint, periods: Sequence[UsersPeriod]) -> RestoreP
     base = point.chain.base
     for period in reversed(periods):
         if period.bases:
+            # None means that the point's own backup has the right users. Otherwise the period's newest one is used.
             users_from = None if base in period.bases else period.bases[0]
             return replace(point, chain=replace(point.chain, users_from=users_from))
+    # The users are unknown, were in a backup that is no longer usable, or were never in a backup.
     time = format_local_time(base.time_ms / 1000)
     if not periods:
         raise UnknownUsersError("users-uncertain", point, other=base.name, time=time)
@@ -108,6 +121,7 @@ def _with_users(point: RestorePoint, periods: Sequence[UsersPeriod]) -> RestoreP
 
 
 def _unusable_backups(stored: StoredTimeline, auth: AuthState) -> list[str]:
+    """The names of the backups that had these users, but are lost or unusable."""
     seen = {entry.name: entry.observation for entry in stored.lost_backups}
     seen |= {backup.name: backup.manifest.observation for backup in stored.backups if not backup.is_usable}
     return [name for name, observation in seen.items() if observation.auth and observation.auth.matches(auth)]

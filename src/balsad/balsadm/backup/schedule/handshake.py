@@ -5,6 +5,10 @@
     job:       jobs/KIND-CLUSTER/first.response --> the installer restores that backup, and removes the files
 
 The target alone cannot show this: a backup there may come from the operator's shell, or from another host.
+
+The *installer* is the command that sets up the job (invocation/installation.py). It calls `request`, `is_acknowledged`,
+`response` and `clear`. The job calls `pending`, `acknowledge` and `respond`. For the second backup target, the files
+are named `copy.*` instead of `first.*`.
 """
 
 from __future__ import annotations
@@ -29,6 +33,7 @@ T = TypeVar("T")
 @dataclass(frozen=True, slots=True)
 class Request:
     nonce: str
+    """A random ID. The response repeats it, so that a response to an earlier request is ignored."""
     invocation: str = ""
     """The `invocation_id` of the one run of a service that may respond; empty for a timer."""
 
@@ -37,41 +42,51 @@ class Request:
 class Response:
     nonce: str
     backup: str = ""
+    """The name of the backup that the job has stored."""
     error: str = ""
+    """The message of the job's failure; empty after a success."""
     is_standby: bool = False
-    """Another process stores the changes."""
+    """Whether the job is on standby, because another process stores the changes."""
     error_id: str = ""
+    """The ID of the `Problem` behind `error`."""
 
 
 class Handshake:
+    """The three files for one kind of job, one cluster and one target. `is_copy` selects the second target."""
+
     def __init__(self, kind: str, cluster: str, *, is_copy: bool) -> None:
         self._below = f"{kind}-{cluster.replace(os.sep, '_')}"
         self._name = "copy" if is_copy else "first"
 
     def request(self, invocation: str = "") -> None:
-        """Raises Problem."""
+        """Ask the job for a backup. With `invocation`, only that run of the service may respond. Raises Problem."""
         self._write("request", Request(os.urandom(8).hex(), invocation))
 
     def pending(self) -> Request | None:
-        """The request that this process should respond to."""
+        """Return the request that this process should respond to.
+
+        Returns None if there is no request, if it already has a response, or if it is for another run of the service.
+        """
         request = self._read("request", Request)
         if request is None or self.response():
             return None
         return request if not request.invocation or is_own_invocation(request.invocation) else None
 
     def acknowledge(self, request: Request) -> None:
-        """Raises Problem."""
+        """Show the installer that the job has seen this request. Raises Problem."""
         if not self.is_acknowledged():
             self._write("seen", request)
 
     def is_acknowledged(self) -> bool:
+        """Whether the job has seen the current request. Also true if neither file exists."""
         return self._read("seen", Request) == self._read("request", Request)
 
     def respond(self, response: Response) -> None:
-        """Raises Problem."""
+        """Store the job's result for the installer. Raises Problem."""
         self._write("response", response)
 
     def response(self) -> Response | None:
+        """Return the response to the current request; None if there is none yet."""
         request, response = self._read("request", Request), self._read("response", Response)
         return response if request and response and request.nonce == response.nonce else None
 
@@ -84,6 +99,7 @@ class Handshake:
         return Path(state_dir(os.environ), "jobs", self._below, f"{self._name}.{suffix}")
 
     def _read(self, suffix: str, kind: type[T]) -> T | None:
+        """Parse one of the files; None if it is missing or invalid."""
         with suppress(OSError, ValueError, Problem):
             return of_plain(kind, parse_json(read_small_file(self._path(suffix))))
         return None

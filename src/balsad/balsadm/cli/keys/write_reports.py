@@ -4,6 +4,10 @@ These commands write old keys from a *source* into the cluster. An `ObjectLayout
 Kubernetes. An object is *maintained* if Kubernetes creates it by itself, so no command is suggested for it. It is
 *stranded* if it is left out because its owner or claim is missing. `Brief` items appear only in the brief output, and
 `Detail` items only in the verbose one.
+
+A `Note` is a message from texts/, by its ID and fields. A `Report` has the parts `situation` (here, what will be
+written), `cost` (what will be left out), `result` and `next_steps`. `layout.directory(key)` is the object's kind as it
+appears in its key, such as `pods`, or None for a key that is no object. `layout.place(key)` is its namespace and name.
 """
 
 from __future__ import annotations
@@ -75,7 +79,11 @@ def label(layout: ObjectLayout, key: bytes) -> str:
 
 
 def _listed(heading: Note, layout: ObjectLayout, keys: Sequence[bytes]) -> list[Item]:
-    """The keys that a plan writes. A summary never hides a kind: a single NetworkPolicy can stop all traffic."""
+    """List the keys that a plan writes, below a heading.
+
+    For many keys, the brief output has a summary instead: plain keys by prefix, and objects by kind. That never hides a
+    kind, because a single NetworkPolicy can stop all traffic.
+    """
     lines = [Indented(label(layout, key)) for key in keys]
     if len(keys) <= _LINES_MAX:
         return [heading, *lines] if keys else []
@@ -96,7 +104,7 @@ def _listed(heading: Note, layout: ObjectLayout, keys: Sequence[bytes]) -> list[
 
 
 def _counted(text_id: str, layout: ObjectLayout, keys: Sequence[bytes]) -> list[Item]:
-    """The keys that a plan leaves as they are."""
+    """Count the keys in one sentence with examples. The verbose output also lists them. No keys give no items."""
     if not keys:
         return []
     note = Note(text_id, {"count": len(keys), "keys": _examples(layout, keys)})
@@ -120,6 +128,7 @@ def _steps(condition: Note, commands: Iterable[NextCommand]) -> list[NextStep]:
 
 
 def _writes(layout: ObjectLayout, missing: Sequence[bytes], changed: Sequence[bytes]) -> list[Item]:
+    """List the keys that a plan creates (`missing`) and those that it overwrites (`changed`)."""
     return [
         *_listed(Note("keys.missing", {"count": len(missing)}), layout, missing),
         *_listed(Note("keys.changed", {"count": len(changed)}), layout, changed),
@@ -226,6 +235,10 @@ def rollback_report(
     kept: Sequence[bytes] = (),
     written_since: Sequence[bytes] = (),
 ) -> Report:
+    """Report the keys that a rollback creates, overwrites and deletes, and count those that it leaves alone.
+
+    `kept` are newer keys that only --delete-new would delete. `written_since` stay because of a later write.
+    """
     deletions = _listed(Note("keys.deleted", {"count": len(deleted)}), layout, deleted)
     return Report(
         situation=[*_writes(layout, missing, changed), *deletions],
@@ -269,6 +282,7 @@ def merge_report(layout: ObjectLayout, plan: MergePlan, source: SourceArguments)
         cost += [Brief(Note("merge.left-brief", {})), Detail(Note("merge.left", {})), *map(Indented, left)]
 
     undo_commands = _undo_commands(layout, plan.absent, source)
+    # The absent keys that `k8s undo` cannot restore: they are no objects, or that command cannot name the source.
     plain = [key for key in plan.absent if not source.point or layout.directory(key) is None]
     undecided = [key for key in plan.undecided if not layout.is_maintained(key)]
     next_steps = [
@@ -300,5 +314,6 @@ def _few_groups(keys: Sequence[bytes]) -> Iterable[Sequence[bytes]]:
 
 
 def after_merge_report(layout: ObjectLayout, outcome: Outcome) -> Report:
+    """Advise a restart of Kubernetes' control plane and kubelets if the merge has written objects."""
     has_objects = any(map(layout.directory, outcome.written))
     return Report(next_steps=[NextStep(Note("merge.restart", {}), can_wait=True)] if has_objects else [])

@@ -1,4 +1,8 @@
-"""Kinds of objects: Kubernetes' own, and those that a state's CustomResourceDefinitions name."""
+"""Kinds of objects: Kubernetes' own, and the custom ones that CustomResourceDefinitions (*definitions*) name.
+
+A `State` is the keys at one revision. A kind's *directory* is its part of the key below the root, such as `pods`. A
+*resource* is the name of a definition, PLURAL.GROUP, such as `certificates.cert-manager.io`.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
 
 
 def _built_in_kinds() -> set[str]:
+    """The names of Kubernetes' own kinds, without the API version that precedes each in the generated table."""
     return {kind.partition(" ")[2] for kind in table().kinds}
 
 
@@ -29,7 +34,7 @@ def is_own(kind: str) -> bool:
 
 
 async def custom_kinds(state: State, root: str = ROOT) -> dict[str, list[str]]:
-    """The names of custom resources, short ones too, each with the PLURAL.GROUP that it can mean."""
+    """Map each name that kubectl accepts for a custom kind to the resources that it can mean."""
     keys = await state.keys(below(root, DEFINITIONS))
     resources_by_name: dict[str, list[str]] = {}
     for kv in (await state.load(list(keys))).values():
@@ -40,6 +45,10 @@ async def custom_kinds(state: State, root: str = ROOT) -> dict[str, list[str]]:
 
 
 def _names(kv: KeyValue, resource: str) -> set[str]:
+    """Return the names in one definition: plural, singular, kind and short names, each with and without the group.
+
+    If the definition cannot be read, its resource is the only name.
+    """
     try:
         names: Any = decode(kv.value)["spec"]["names"]
         forms = {names["plural"], names.get("singular"), names["kind"].lower(), *(names.get("shortNames") or ())}
@@ -57,6 +66,7 @@ class KindSamples(LiveState):
         self._root = root
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
+        """Return the first key of each directory below the prefix, with its revision; for the definitions, all keys."""
         if prefix == below(self._root, DEFINITIONS):
             return await super().keys(prefix)
         start, end = prefix, prefix_end(prefix)
@@ -70,6 +80,7 @@ class KindSamples(LiveState):
             kv = page.kvs[0]
             samples[kv.key] = kv.mod_revision
             directory, _, name = directory_of(kv.key.decode(errors="replace"), self._root)
+            # After an object, skip the rest of its directory. A key that is no object has no `name`: skip only that.
             start = kv.key + b"\0"
             if name:
                 start = max(start, prefix_end(below(self._root, directory)))
@@ -77,6 +88,6 @@ class KindSamples(LiveState):
 
 
 def nearest(kind: str, custom: Iterable[str]) -> str:
-    """A kind with a similar name, or ""."""
+    """Return the built-in, short or `custom` name that is most similar to a mistyped kind; empty if none is close."""
     known = [*(name.lower() for name in sorted(_built_in_kinds())), *SHORT, *custom]
     return next(iter(difflib.get_close_matches(kind.lower(), known, 1, 0.7)), "")

@@ -1,4 +1,9 @@
-"""A rolling restart, optionally with changed settings."""
+"""A rolling restart, optionally with changed settings.
+
+`plan_restart` makes the `RestartPlan`, `RollingRestart` lists its steps, and `RestartGoal` checks the result. A running
+member restarts only after the *gate* (engine/gate.py) has confirmed that the cluster is healthy enough. A member that
+is already out of service is *revived*: it is started first, without that check.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,7 @@ class RestartPlan:
     revived: tuple[MemberChange, ...] = ()
     """Members that are out of service. They come first, and need no gate."""
     cures: str = ""
-    """The alarm that is cleared afterwards."""
+    """The alarm that the new settings cure: "NOSPACE" or empty. The gate tolerates it, and a step clears it."""
 
 
 def plan_restart(
@@ -61,20 +66,25 @@ def plan_restart(
     `settings` maps flag names to new values. None removes a setting.
     """
     _require_changeable(settings)
+    # `members` is what the API reports, and is empty if the cluster is down. `inspected` is what the hosts show.
     members = cluster.probe_if_up()
     inspected = {member.name: member for member in inspect_members(session, cluster)}
     selected = _select(inspected, members, names)
     may_be_full = not members or cluster_health(members).has_alarm("NOSPACE")  # an alarm outlasts a stop
     cures = "NOSPACE" if _QUOTA in settings and may_be_full else ""
+    # `down` has the names of the members to revive.
     down = [member.name for member in selected if _is_revived(member, members, settings, is_named=bool(names))]
+    # Refuse a named member that is not installed, or has no supervisor. That may be why it is down, and the gate's
+    # error would not say so.
     for name in names:
         if isinstance(inspected[name].problem, NotInstalled | NoSupervisor):
-            inspected[name].require_control(Task.RESTART)  # this may be why it is down, which the gate cannot say
+            inspected[name].require_control(Task.RESTART)
     if not down:
         check_ready(cluster, cures=cures)
     versions = {member.name: member.status.version for member in members if member.status is not None}
     changes = []
-    unknown = settings.keys() - FLAGS.keys()  # may be removed where they are set
+    # A name that is no flag of etcd is accepted only as a removal, and only if a selected member has that setting.
+    unknown = settings.keys() - FLAGS.keys()
     for member in selected:
         host, installer = member.require_control(Task.RESTART), member.installer
         version = next_version(member, versions.get(member.name, ""))
@@ -83,6 +93,7 @@ def plan_restart(
             stored = inspected[member.name].require_stored()
             files = stored.edit(settings)
             unknown -= stored.values.keys()
+        # Check a new quota. Also check the stored one, which the restart activates, unless members are revived.
         if _QUOTA in settings or not down:
             _require_quota_fits(member, members, settings)
         if files and installer.reverts_settings:
@@ -128,12 +139,16 @@ def _require_quota_fits(member: Installation, members: Sequence[MemberStatus], s
     sizes = {other.name: other.status.dbSize for other in members if other.status is not None}
     if quota <= sizes.get(member.name, 0):
         facts = {"member": member.name, "size": humanize_bytes(sizes[member.name]), "quota": humanize_bytes(quota)}
-        command = quota_command(max(member.host.quota_bytes // 2, *sizes.values()))  # never less than it has now
+        # `quota_command` doubles its argument: suggest twice the largest db, but no less than the present quota.
+        command = quota_command(max(member.host.quota_bytes // 2, *sizes.values()))
         raise Problem("quota-below-size", code=REFUSED, **facts).suggest(command, balsadm("recover space"))
 
 
 def _is_revived(member: Installation, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:
-    """Whether a member is down and is to be started: it was named, or a setting that it has is being corrected."""
+    """Whether a member is out of service and is to be started. Raises Problem if it has no data to start with.
+
+    It is started if the operator has named it (`is_named`), or if `settings` change one of its stored settings.
+    """
     if member.problem is not None or not (is_named or settings) or not is_out_of_service(member.host, members):
         return False
     if not is_named and not settings.keys() & member.require_stored().values.keys():
@@ -174,6 +189,7 @@ class RollingRestart(RollingOperation[RestartPlan]):
 
     @property
     def is_urgent(self) -> bool:
+        """Whether it repairs the cluster, and so skips the observation period after each restart."""
         return bool(self.cures or self.plan.revived)
 
     def intent(self) -> Intent:

@@ -1,4 +1,9 @@
-"""Earlier upgrades of a cluster, read from their journals in the state directory."""
+"""Earlier upgrades of a cluster, read from their journals in the state directory.
+
+Each `upgrade` command leaves one journal, which is read as a `Record`. A *switch* is the change of one member's program
+and settings. An upgrade may keep its last member on the old release until `--finalize`; that member's switch is *held*.
+A *series* is a minor version such as 3.6.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +27,7 @@ class Record:
 
     @property
     def is_interrupted(self) -> bool:
+        """Whether the command has not reached its end. One that has failed and ended is not interrupted."""
         return END not in self.journal.done
 
     @property
@@ -35,6 +41,7 @@ def read_records(cluster: str) -> list[Record]:
     records = []
     for name in sorted(os.listdir(repairs)):
         journal = Journal(os.path.join(repairs, name))
+        # Skip a directory without a journal, and a journal that has no plan yet.
         if not os.path.exists(journal.path(FILE)) or PLAN not in journal.read().done:
             continue
         if (journal.cluster, journal.facts.get("kind")) == (cluster, KIND):
@@ -51,8 +58,11 @@ def upgrades_in_effect(records: list[Record]) -> list[list[Record]]:
     """
     upgrades: list[list[Record]] = []
     for record in records:
+        # Whether this command is about the same release as the latest upgrade. The plan of a rollback names the release
+        # that it undoes.
         continues = bool(upgrades) and upgrades[-1][0].plan.release == record.plan.release
         if record.plan.action == Action.ROLLBACK:
+            # Only a successful rollback of all members, without --only, undoes that upgrade.
             if continues and record.has_succeeded and not record.plan.is_partial:
                 upgrades.pop()
         elif continues:
@@ -63,7 +73,11 @@ def upgrades_in_effect(records: list[Record]) -> list[list[Record]]:
 
 
 def held_switch(records: list[Record], versions: Mapping[str, str]) -> Switch | None:
-    """The switch that waits for `--finalize`, given the version of each member by name."""
+    """Return the switch that waits for `--finalize`, given the version of each member by name.
+
+    Only the latest successful command that held a member counts. The result is None unless that member is still the
+    only one that runs another series.
+    """
     upgrades = upgrades_in_effect(records)
     for record in reversed([record for upgrade in upgrades for record in upgrade]):
         held, series = record.plan.held, record.plan.release.series

@@ -2,6 +2,9 @@
 
 The journals say what each member ran before, and the hosts say which members were switched. Files that nobody has
 edited since are restored exactly; otherwise the upgrade's edits are reversed and later edits are preserved.
+
+A *switch* changes one member from its `old` program and settings to `new` ones. So in the switches of a rollback, `new`
+is the earlier release. A *series* is a minor version as a tuple, such as (3, 6); it is empty if unknown.
 """
 
 from __future__ import annotations
@@ -79,6 +82,8 @@ def _check_remaining(output: Reporter, plan: UpgradePlan, members: Sequence[Surv
     if not names:
         return
     remaining, version = ", ".join(sorted(names)), series_name(series)
+    # Without a downgrade of the cluster version, they only get a warning. A downgrade ends only when all members run
+    # its target, so leaving them is refused unless --only has asked for that.
     if not plan.downgrade_to:
         output.find("upgrade-members-remain", members=remaining, version=version)
     elif plan.is_partial:
@@ -88,13 +93,14 @@ def _check_remaining(output: Reporter, plan: UpgradePlan, members: Sequence[Surv
 
 
 def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record, Switch] | None:
-    """The switch that is in effect on a member, or that was interrupted there."""
+    """Return the upgrade's latest switch that is in effect on a member or was interrupted there, with its record."""
     settings = member.require_settings()
     for record in reversed(upgrade):
         for switch in record.plan.switches:
             if switch.name != member.name:
                 continue
-            # One image serves all levels of balsad.
+            # balsad emulates several etcd releases (levels) with one image. So the image alone does not show whether
+            # the switch is in effect: the level that it sets, if any, must match too.
             has_level = switch.new.settings.get(LEVEL) in (None, settings.values.get(LEVEL))
             is_unfinished = record.is_interrupted or record.journal.is_abandoned
             is_interrupted = is_unfinished and restarting_member(record.journal) == member.name
@@ -112,9 +118,11 @@ def _reverse(output: Reporter, member: SurveyedMember, record: Record, switch: S
     if old.program and not old.is_installed_on(host):
         facts = {"member": member.name, "path": old.program, "release": str(old.release)}
         raise Problem("upgrade-old-missing", code=REFUSED, **facts)
+    # `changes` undo the upgrade's edits, where None removes a setting. `values` are the settings after them.
     changes = changes_to_reverse(old.settings, switch.new.settings, settings.values, switch.new.release)
     values = {name: value for name, value in {**settings.values, **changes}.items() if value is not None}
-    # A later edit may be in a file that the upgrade did not change.
+    # Find the settings that the old release does not support. They may have been added after the upgrade, even in a
+    # file that it did not change.
     unsupported = find_obstacles(values, switch.new.release, old.release)
     if lost := [setting.name for setting in unsupported if setting.loses_function]:
         output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
@@ -150,8 +158,9 @@ def _downgrade_for(switches: Sequence[Switch], members: Sequence[SurveyedMember]
     silent = [member.name for member in members if not member.version]
     if not silent:
         return downgrade_needed(members, series)
-    # The leader changes the cluster version only while all members respond.
     statuses = [member.status for member in members if member.status is not None]
+    # `silent` members do not report a version. The leader changes the cluster version only while all members respond,
+    # so refuse if the version has risen, or if that is unknown.
     if not is_held and (not lowest_series(members) or has_risen_above(statuses, series)):
         raise Problem("upgrade-downgrade-blocked", code=REFUSED, members=", ".join(silent), version=series_name(series))
     return ""

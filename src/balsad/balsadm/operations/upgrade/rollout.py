@@ -33,12 +33,19 @@ _REHEARSAL_LOG: Final = "rehearsal.log"
 
 
 class Rollout(RollingOperation[UpgradePlan]):
+    """Runs an `UpgradePlan`. Its `action` says whether that upgrades, finalizes or rolls back.
+
+    A *series* is a minor version such as 3.6. `plan.downgrade_to` is the series to which the cluster version must be
+    lowered before the switches; it is empty if none is needed.
+    """
+
     KIND = KIND
     PLAN = UpgradePlan
     GOAL = UpgradeGoal
     CHANGES_PROGRAM = True
 
     def implied_goal(self) -> UpgradeGoal:
+        """Derive the goal from the plan, for a journal that has not stored one."""
         plan = self.plan
         names = () if plan.action == Action.FINALIZE else tuple(switch.name for switch in plan.prepared)
         previous = {switch.name: switch.new.release for switch in plan.switches}
@@ -54,6 +61,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         return Intent(hosts=tuple(switch.change.host for switch in plan.prepared), restarted=changes)
 
     def way_forward(self) -> list[Advice]:
+        """Return the commands to suggest once the operation is abandoned, beginning with the rollback."""
         return list(dict.fromkeys([balsadm("upgrade", "--rollback"), *super().way_forward()]))
 
     @contextmanager
@@ -71,12 +79,14 @@ class Rollout(RollingOperation[UpgradePlan]):
                 self.journal.discard(program.ARCHIVE)
 
     def steps(self) -> list[Step]:
+        """List the steps. Members that are down are switched first, and the running ones last, one at a time."""
         plan = self.plan
         down = [switch.change for switch in plan.switches if switch.is_down]
         running = [switch.change for switch in plan.switches if not switch.is_down]
         steps = [self.revive_step(down)] if down else []
         if running or plan.held is not None:
             steps.append(self.backup_step())
+        # A program file is tested on the backup and copied to the hosts. A container image needs neither step.
         if plan.action == Action.UPGRADE and not plan.release.image:
             steps.append(Step("upgrade-rehearse", self._rehearse, {"release": str(plan.release)}))
             hosts = ", ".join(switch.change.host.place for switch in plan.prepared)
@@ -121,7 +131,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         return Outcome(result=result, sentences=tuple(sentences))
 
     def _has_switched(self) -> bool:
-        """Whether a member may have the new release: one has got it, or the roll was interrupted."""
+        """Whether a member may have the new release: a switch is done, or the operation has not reached its end."""
         return END not in self.journal.done or any(step.startswith("roll-change") for step in self.journal.done)
 
     def _rehearse(self) -> None:
@@ -143,6 +153,7 @@ class Rollout(RollingOperation[UpgradePlan]):
                 rehearsed.append(settings)
 
     def _install(self) -> None:
+        """Copy the new program to the hosts, including that of the held member. No member uses it yet."""
         with self._closing_on_failure():
             for switch in self.plan.prepared:
                 program.install_program(switch.change.host, self.journal)
@@ -157,6 +168,7 @@ class Rollout(RollingOperation[UpgradePlan]):
             self._wait(partial(cluster_version.cancel_downgrade, self.cluster))
         if not plan.switches:
             return
+        # The series that the members run now. A downgrade can end only once all of them run its target.
         series = {series_of(member.status.version) for member in self.await_ready() if member.status is not None}
         if plan.action == Action.FINALIZE:
             self._wait(partial(cluster_version.await_storage_version, self.cluster, plan.release.series))

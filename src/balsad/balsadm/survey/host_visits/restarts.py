@@ -6,6 +6,9 @@ Only a run that has served, and that the supervisor has replaced by itself, is a
     served, served, (serves)             2                  2
     served, served, (serves)             0                  0: reboots, or restarts by hand
     served, failed, failed, (serves)     3                  1: the failed starts have been repaired
+
+A *run* is one process of the member, from its start to its end. The supervisor is systemd, a container runtime or the
+kubelet. The kubelet keeps only the log of the previous run (`has_only_last_run`).
 """
 
 from __future__ import annotations
@@ -25,12 +28,13 @@ from balsad.balsadm.survey.readings.host import Restarts
 
 _RESTART_BY_SYSTEMD: Final = "Scheduled restart job"
 _START_OF_ETCD: Final = "configuring peer listeners"
+"""etcd logs this at each start. It separates the runs in a log without systemd's lines."""
 _SERVING: Final = re.compile("ready to serve client requests|^Started ")
 _LAST_LINES: Final = 300
 
 
 def find_restarts(host: MemberHost) -> Restarts | None:
-    """Ask the member's supervisor. Raises Problem."""
+    """Return the member's repeated deaths; None if there are too few, or the supervisor is unknown. Raises Problem."""
     if not (host.is_certain or host.start or host.pod or host.manifest):
         return None
     supervisor = supervisor_of(host)
@@ -41,20 +45,29 @@ def find_restarts(host: MemberHost) -> Restarts | None:
 
 
 def judge_restarts(record: RestartRecord) -> Restarts | None:
-    """Return the number of deaths and the cause of the last; None if there are too few."""
+    """Return the number of deaths and the cause of the last; None if there are too few. The causes are:
+
+    start-pending          the supervisor still waits for the member to become ready; `count` is then its own
+    out-of-memory, fatal   the run's log ends with such an error
+    probe                  the kubelet's member was stopped by a signal, which is attributed to a failed probe
+    signal                 another supervisor's member was stopped by a signal
+    killed                 the log shows no reason
+    """
     if record.is_start_pending:
         return Restarts(cause="start-pending", count=record.count)
     if record.has_only_last_run:
         runs: list[Sequence[str]] = [record.lines]
     else:
         newest_first = _ended_runs(record.lines)[::-1]
-        runs = newest_first[: record.count]
+        runs = newest_first[: record.count]  # only that many were restarted automatically
     deaths = [run for run in runs if any(map(_SERVING.search, run))]
+    # The kubelet's only logged run has itself begun with a restart, which counts as one more death.
     count = len(deaths) + record.has_only_last_run
     if count < RESTARTS_MIN:
         return None
 
     last_lines = deaths[0][-_LAST_LINES:]
+    # Diagnose the end of the newest death. Only the log is interpreted, so no member or host is named.
     exit_line = with_log(MemberDiagnosis(member="", host=""), last_lines)
     if exit_line.is_fatal:
         cause = "out-of-memory" if exit_line.message_id == "out-of-memory" else "fatal"

@@ -20,29 +20,36 @@ from balsad.balsadm.texts import Texts
 
 _NAMES_MAX: Final = 4
 _DISTINCTIVE: Final = re.compile(r"[/:_]|[A-Za-z]\d*\.\w")
-"""In a path, a URL, a constant or a file name."""
+"""It matches a value that cannot be an ordinary word or number: a path, a URL, a constant or a file name."""
 
 
 def find_named_settings(line: str, settings: MemberSettings) -> list[str]:
     """List the member's settings whose name or value the line has."""
+    # Begin with the flags and variables, and add the settings of the config file if that can be parsed.
     values = settings.given
     with suppress(*PARSE_ERRORS):  # the line may be about the config file itself
         values |= settings.values
-    line = line.replace("\\", "")
+    line = line.replace("\\", "")  # a JSON log escapes the quotes around a value
     by_name = [name for name in values if _has_name(line, name)]
-    explained = " ".join(values[name] for name in by_name)  # other settings may have the same URL or number
+    # A value that belongs to a setting which the line names is no evidence against others with the same URL or number.
+    explained = " ".join(values[name] for name in by_name)
     by_value = [name for name, item in _quoted_items(line, values) if item not in explained]
     return list(dict.fromkeys(by_name + by_value))[:_NAMES_MAX]
 
 
 def _has_name(line: str, name: str) -> bool:
+    """Whether the line has a setting's name, in any case and with any separator between its words.
+
+    A name of one word, such as `name`, counts only after `-`, `--` or `ETCD_`. A part of a longer word or of a path
+    does not count.
+    """
     words = "[-_ ]?".join(map(re.escape, name.split("-")))
     prefix = "(?:--?|ETCD_)?" if "-" in name else "(?:--?|ETCD_)"
     return bool(re.search(rf"(?i)(?<![\w/-]){prefix}{words}(?![\w-])", line))
 
 
 def _quoted_items(line: str, values: Mapping[str, str]) -> list[tuple[str, str]]:
-    """List each setting with the part of its value that the line has."""
+    """Return (name, item) for each value, or item of a list such as `a=URL,b=URL`, that appears in the line."""
     found = []
     for name, value in values.items():
         items = [value, *re.split("[,=]", value)]
@@ -53,6 +60,7 @@ def _quoted_items(line: str, values: Mapping[str, str]) -> list[tuple[str, str]]
 
 
 def _has_value(line: str, value: str) -> bool:
+    """Whether the line has this value: a distinctive one as a whole word or path, and any other in quotes."""
     if _DISTINCTIVE.search(value):
         return bool(re.search(rf"(?<![\w/.-]){re.escape(value)}(?![\w/-]|\.\w)", line))
     return f'"{value}"' in line or f"'{value}'" in line

@@ -2,6 +2,9 @@
 
 Example: n1's data directory was copied to n2's host. The member ID is part of the data, so n2 (the clone) now acts as
 n1 (the original). It publishes its own name and client URL under n1's ID, and only a restart of n1 corrects that.
+
+A member's `host` is what the survey has found on its host: `data_of` is the member ID in its data if that is not its
+own, and `installed_name` is the name in its settings. The rule changes nothing itself: it prints commands.
 """
 
 from __future__ import annotations
@@ -22,18 +25,27 @@ def cloned_members(case: Case) -> Iterator[Situation]:
         if original is None or original is clone:
             continue  # it has no other member's data
         if not clone.host.stop_command:
-            continue
+            continue  # no command is known that would stop it
         if commands := _commands_against_clone(clone, original, case.facts.leader):
             facts = {"original": original.id}
             yield Situation(SituationId.CLONE, (clone.name,), chain(*commands), otherwise=RECOVER, facts=facts)
 
 
 def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: MemberFacts | None) -> list[str]:
-    """List what the operator must run. A member's `start` command restarts it if it runs, and is empty if unknown."""
+    """List what the operator must run, in order. The list is empty if nothing is left to do.
+
+    A member's `start` command restarts it if it runs, and is empty if unknown. The first matching row applies:
+
+        the original has its own name, or cannot be restarted   stop the clone, if it runs
+        the clone runs, and there is a leader                   stop the clone
+        the original runs, or there is no leader                stop the clone, and restart the original
+        both are down, and there is a leader                    restart the leader, and start the original
+    """
     needs_restart = original.start and _is_renamed(original, clone)
     if not needs_restart:
         return [clone.host.stop_command] if clone.host.is_running else []
-    # Until it steps down or restarts, a leader remembers the clone's longer log, and the original exits on that.
+    # A leader remembers how long the clone's log was, until it steps down or restarts. The original has the same ID
+    # and a shorter log, so it exits when that leader contacts it.
     if clone.host.is_running and leader is not None:
         return [clone.host.stop_command]  # the next survey shows whether the leader and the original are still up
     if original.host.is_running or leader is None:

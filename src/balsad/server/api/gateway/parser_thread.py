@@ -21,9 +21,12 @@ from balsad.server.api.gateway.go_scan import GoJsonError
 
 SLICE_S: Final = 0.002
 _EVENTS_PER_CHECK: Final = 200
+"""The profile hook runs at each call and return of a function. It reads the clock only once in this many runs."""
 _LOOP_CHECK_S: Final = 0.5
+"""How often a paused thread checks whether the event loop was closed."""
 
 Outcome = list[bytes] | Exception
+"""What a job's `parse` has returned or raised."""
 
 
 class TooLargeError(Exception):
@@ -36,6 +39,11 @@ class _AbandonedError(BaseException):
 
 @dataclass(slots=True, eq=False)
 class ParseJob:
+    """One body to parse. `parse` runs in the thread, and `done` on the event loop.
+
+    Setting `is_canceled` ends the parse after its current slice, and `done` is then not called.
+    """
+
     parse: Callable[[], list[bytes]]
     done: Callable[[Outcome], None]
     is_canceled: bool = False
@@ -45,7 +53,7 @@ class ParserThread:
     """Runs one job at a time, so that the temporary memory of only one parse is in use."""
 
     def __init__(self) -> None:
-        self._jobs: deque[ParseJob] = deque()
+        self._jobs: deque[ParseJob] = deque()  # the first one is running
 
     def submit(self, job: ParseJob) -> None:
         """Call `job.done` on the event loop with the result or the exception, unless the job is canceled."""
@@ -54,10 +62,12 @@ class ParserThread:
             self._start()
 
     def _start(self) -> None:
+        """Start a new thread for the first job."""
         arguments = (asyncio.get_running_loop(), self._jobs[0])
         threading.Thread(target=self._run, args=arguments, name="JSON parser", daemon=True).start()
 
     def _run(self, loop: asyncio.AbstractEventLoop, job: ParseJob) -> None:
+        """Parse in the job's thread, and pass the outcome to `_finish` on the event loop."""
         outcome: Outcome = []
         sys.setprofile(_slicing_hook(loop, job))
         try:
@@ -71,6 +81,7 @@ class ParserThread:
         _call_in_loop(loop, lambda: self._finish(outcome))
 
     def _finish(self, outcome: Outcome) -> None:
+        """On the event loop, start the next job and deliver the outcome of this one."""
         job = self._jobs.popleft()
         if self._jobs:
             self._start()
@@ -79,6 +90,11 @@ class ParserThread:
 
 
 def _slicing_hook(loop: asyncio.AbstractEventLoop, job: ParseJob) -> Callable[[object, str, object], None]:
+    """Return the function for `sys.setprofile` that pauses the thread after each SLICE_S of CPU time.
+
+    The hook blocks until the event loop has run. It raises _AbandonedError into the parse if the job was canceled or
+    the loop is closed.
+    """
     events = 0
     slice_began = time.thread_time()
 
@@ -88,7 +104,8 @@ def _slicing_hook(loop: asyncio.AbstractEventLoop, job: ParseJob) -> Callable[[o
         if events % _EVENTS_PER_CHECK or time.thread_time() - slice_began < SLICE_S:
             return
         resumed = threading.Event()
-        # Two steps, so that the loop polls its sockets in between.
+        # The first callback only schedules a second one, which resumes this thread. In between, the loop polls its
+        # sockets.
         if job.is_canceled or not _call_in_loop(loop, lambda: loop.call_soon(resumed.set)):
             raise _AbandonedError
         while not resumed.wait(_LOOP_CHECK_S):

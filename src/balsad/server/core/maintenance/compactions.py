@@ -25,7 +25,11 @@ _FREED_MANY: Final = 500
 
 
 class Compactions:
-    """Runs CompactionJobs one after the other."""
+    """Runs CompactionJobs one after the other, one batch in each call of the timer `_step`.
+
+    A job drops old revisions from the index in memory, and deletes their rows from the backend. Those deletions are
+    only pending until `commits` writes the backend's next commit.
+    """
 
     def __init__(
         self,
@@ -36,17 +40,22 @@ class Compactions:
         stepped: Callable[[CompactionJob, float], None],
         finished: Callable[[CompactionJob, float], None],
     ) -> None:
-        """`stepped` gets the seconds of each batch, `finished` those of each compaction."""
+        """`pause_s` is the pause between two batches. `failed` gets any exception of a batch.
+
+        `stepped` is called after each batch and `finished` after each job, with the job and the seconds that it took.
+        """
         self._stepped = stepped
         self._finished = finished
         self._began: dict[CompactionJob, float] = {}
         self._commits = commits
         self._pause_s = pause_s
         self._failed = failed
-        self._jobs: list[CompactionJob] = []
+        self._jobs: list[CompactionJob] = []  # the first one is running
+        # The callbacks of `when_done`, each with the job that must finish first.
         self._waiting: list[tuple[CompactionJob, Callable[[], None]]] = []
         self._timer: asyncio.TimerHandle | None = None
-        # Number of deletions for the next commit, and the number of commits before it.
+        # `_deleted` counts the deletions since the last commit began. `commits.begun` counts the commits, so a
+        # difference from `_commits_begun` shows that another one has begun.
         self._deleted = 0
         self._commits_begun = commits.begun
         self._loop = asyncio.get_running_loop()
@@ -56,6 +65,7 @@ class Compactions:
         return bool(self._jobs)
 
     def start(self, job: CompactionJob) -> None:
+        """Queue a job. It runs after those that are already queued."""
         self._jobs.append(job)
         self._began[job] = time.perf_counter()
         if self._timer is None:
@@ -69,7 +79,7 @@ class Compactions:
             self._commits.commit_then(done)
 
     def replace(self, jobs: Iterable[CompactionJob]) -> None:
-        """Continue with the compactions of a new store. Callbacks that wait for old ones are called after these."""
+        """Drop the present jobs, and run those of a new store. Waiting callbacks now wait for the new jobs."""
         waiting = [done for _, done in self._waiting]
         self.stop()
         for job in jobs:
@@ -86,24 +96,26 @@ class Compactions:
         self._waiting.clear()
 
     def _step(self) -> None:
+        """Run one batch of the first job, and schedule the next batch."""
         self._timer = None
         commits = self._commits
         if commits.begun != self._commits_begun:
             self._commits_begun = commits.begun
             self._deleted = 0
         if self._deleted >= commits.operations_max and commits.is_behind:
-            # Deletions that are faster than commits would pile up, and make one commit very long. So they wait for the
-            # commit, but not if puts alone have filled it.
+            # The deletions alone have reached the size of one commit. More would pile up and make that commit very
+            # long, so request it and pause. A backlog that consists of puts does not pause the compaction.
             commits.after_batch()
             self._timer = self._loop.call_later(max(self._pause_s, _BEHIND_S), self._step)
             return
         began = time.perf_counter()
         try:
             job = self._jobs[0]
-            before, grouped = commits.pending_ops, job.grouped
+            # `pending_ops` counts the uncommitted changes, and `grouped` the revisions dropped from the index.
+            pending_before, dropped_before = commits.pending_ops, job.grouped
             finished = job.step()
-            self._deleted += commits.pending_ops - before
-            if job.grouped - grouped >= _FREED_MANY:
+            self._deleted += commits.pending_ops - pending_before
+            if job.grouped - dropped_before >= _FREED_MANY:
                 # The collector runs when more objects were allocated than freed. A compaction frees many, and would
                 # delay it until there is a lot to collect at once.
                 gc.collect(1)

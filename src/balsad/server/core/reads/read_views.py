@@ -2,6 +2,9 @@
 
 A view normally reads the live store, and costs nothing. When a compaction or a snapshot is about to discard its rows,
 it pins the database as it is then. Neither waits for the reader, and a defragmentation leaves it the old file.
+
+To *pin* is to keep one state of the database readable, whatever is committed later. A *change* is one version of a key,
+given by the key and its `KeyMeta`, whose first two numbers are the main and the sub revision.
 """
 
 from __future__ import annotations
@@ -21,9 +24,11 @@ _BATCH_ROWS: Final = 64
 
 
 class ReadView:
+    """Loads the values of one read. `oldest_revision` is the oldest revision at which it reads."""
+
     def __init__(self, store: Store, oldest_revision: int) -> None:
         self.oldest_revision = oldest_revision
-        self.pinned: PinnedBucket | None = None
+        self.pinned: PinnedBucket | None = None  # None while it reads the live store
         self._store = store
 
     def load(self, key: bytes, meta: KeyMeta) -> bytes:
@@ -35,11 +40,15 @@ class ReadView:
         return kv
 
     def load_from(self, keys: list[bytes], metas: list[KeyMeta], start: int, stop: int, bytes_max: int) -> list[bytes]:
-        """The KeyValues of the changes from `start` to `stop`, up to the one with which they reach `bytes_max`."""
+        """Return the KeyValues for the list positions in `range(start, stop)`.
+
+        It stops early after the KeyValue with which their total size reaches `bytes_max`.
+        """
         kvs: list[bytes] = []
         for first in range(start, stop, _BATCH_ROWS):
             end = min(first + _BATCH_ROWS, stop)
             for at, kv in enumerate(self._store.cached(keys[first:end], metas[first:end])):
+                # `cached` gives None for a value that is not in memory. A pinned view does not rely on the cache.
                 if kv is None or self.pinned is not None:
                     kv = self.load(keys[first + at], metas[first + at])
                 kvs.append(kv)
@@ -56,15 +65,17 @@ class ReadViews:
         self._store = store
         self._backend = backend
         self._unpinned: set[ReadView] = set()
-        self._users: dict[PinnedBucket, int] = {}
+        self._users: dict[PinnedBucket, int] = {}  # the number of open views that use each pin
         store.before_discard.append(self._pin)
 
     def open(self, oldest_revision: int) -> ReadView:
+        """Return a new view. The caller must pass it to `close`."""
         view = ReadView(self._store, oldest_revision)
         self._unpinned.add(view)
         return view
 
     def close(self, view: ReadView) -> None:
+        """Forget a view, and release its pin if no other view uses that."""
         self._unpinned.discard(view)
         pinned, view.pinned = view.pinned, None
         if pinned is not None:
@@ -74,6 +85,7 @@ class ReadViews:
                 pinned.close()
 
     def _pin(self, revision: int) -> None:
+        """Pin the views that read below `revision`. The store calls this before it discards the rows that they need."""
         views = {view for view in self._unpinned if view.oldest_revision < revision}
         if views:
             pinned = PinnedBucket(self._backend, KEY_BUCKET)

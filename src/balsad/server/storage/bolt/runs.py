@@ -8,6 +8,11 @@ Leaves with large values are not copied. Only their headers and element tables a
 
     page      id u64, flags u16, count u16, overflow u32; then `count` elements; then the keys and values
     element   flags, distance from the element to its key, key size, value size: each u32
+
+`leaf_runs` is the entry point. A `View` is one state of the file, and its `high_water` is its number of pages. A leaf
+is *plain* if none of its items is a nested bucket. `view.plain_leaves` is an optional table with the length in pages of
+each plain leaf that was read here, by page ID, and 0 elsewhere. With it, the search for free pages (reach.py) need not
+read those leaves again.
 """
 
 from __future__ import annotations
@@ -119,6 +124,9 @@ class LargeLeaves(LeafRun):
         stored_id, kind, count, overflow = header
         if stored_id != page_id or kind != LEAF or page_id + overflow >= end_page or not 0 < count <= LARGE_ITEMS_MAX:
             return 0
+        # `table` has four numbers for each item: flags, distance to the key, key size, value size. `at` is the index of
+        # an item's first number, so its element is `4 * at` bytes after the page's header. The first loop checks that
+        # each key begins at `end`, where the previous item has ended. The second records the items.
         table: tuple[int, ...] = u32_table(4 * count).unpack_from(head, HEADER_SIZE)
         start = end = HEADER_SIZE + ELEMENT_SIZE * count
         for at in range(0, 4 * count, 4):
@@ -148,13 +156,13 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
     Raises: CorruptDatabaseError, and what `read` raises.
     """
     bucket = view.bucket(name)
-    if not bucket.root:
+    if not bucket.root:  # a small bucket has no pages: its only leaf is stored inline
         yield LeafRun(view, bucket.inline, len(bucket.inline), [])
         return
     page_size = view.page_size
     high_water = view.high_water
     plain_leaves = view.plain_leaves
-    places = _Offsets(page_size, key_size)
+    key_offsets = _Offsets(page_size, key_size)
     # Pages still to read, by levels of the tree, the next one last.
     levels = [[bucket.root]]
     # For each of these levels, whether a leaf was found on it. Only then are consecutive pages read together.
@@ -176,8 +184,9 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
         data = b""
         if page_id not in view.branches and page_id >= _FIRST_DATA_PAGE and page_id + count <= high_water:
             data = read(count * page_size, page_id * page_size)
+        # Of the `count` pages that were requested, the first `length` are ordinary leaves.
         length = _leading_leaves(data, page_id, count, page_size)
-        # Put back the pages that are not part of this run.
+        # Put back the pages after the run, the next one last. Without a run, `page_id` itself is handled below.
         ids.extend(range(page_id + count - 1, page_id + max(length, 1) - 1, -1))
         pages_left -= max(length, 1)
         if pages_left < 0:
@@ -186,11 +195,12 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
             are_leaves[-1] = True
             data = data[: length * page_size]
             run = LeafRun(view, data, page_size, [])
-            run.starts, run.value_sizes = places.find(data)
-            if places.are_plain and plain_leaves is not None:
+            run.starts, run.value_sizes = key_offsets.find(data)
+            if key_offsets.are_plain and plain_leaves is not None:
                 plain_leaves[page_id : page_id + length] = array("I", [1]) * length
             yield run
             continue
+        # The page is no ordinary leaf. Put it back, and try it as the first of some large leaves.
         ids.append(page_id)
         large = LargeLeaves(view)
         large.take(ids)
@@ -199,6 +209,7 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
             pages_left -= len(large.page_ids) - 1
             yield large
             continue
+        # Read and check the page as a whole. A branch opens a new level with its children.
         page = view.page(ids.pop())
         if page[FLAGS_AT] == BRANCH:
             levels.append(view.branch(page_id).pages[::-1])
@@ -223,6 +234,7 @@ def _leading_leaves(data: bytes, page_id: int, count: int, page_size: int) -> in
         return 0
     headers = list(_header_struct(page_size).iter_unpack(data))
     ids, flags, counts, overflows = zip(*headers, strict=True)
+    # Usually all pages qualify, which is tested without a loop. Otherwise the loop finds the first that does not.
     if (
         ids == tuple(range(page_id, page_id + count))
         and flags.count(LEAF) == count
@@ -251,7 +263,7 @@ class _Offsets:
         self._table = b""
         self._places: list[int] = []
         self._value_sizes: list[int] = []
-        # Whether the last leaves have no bucket.
+        # Whether all leaves in the last call of `find` were plain.
         self.are_plain = True
 
     def find(self, data: bytes) -> tuple[list[int], list[int]]:
@@ -262,7 +274,7 @@ class _Offsets:
             return [], []
         starts: list[int] = []
         value_sizes: list[int] = []
-        is_usual = True
+        is_usual = True  # whether the offsets of all leaves so far are known
         for base in range(0, len(data), self._page_size):
             count = data[base + COUNT_AT] | data[base + COUNT_HIGH_AT] << 8
             table = data[base + HEADER_SIZE : base + HEADER_SIZE + ELEMENT_SIZE * count]
@@ -284,13 +296,17 @@ class _Offsets:
                 self.are_plain = False
 
     def _read(self, page: bytes, table: bytes, count: int) -> None:
-        """Cache a leaf's table with its places; not for a leaf with buckets."""
+        """Cache a leaf's element table, with the offsets of its keys and the sizes of its values.
+
+        The cache stays empty unless the leaf is plain, its items follow each other without holes, and all its keys have
+        the expected size.
+        """
         self._table = b""
         self._places = []
         if not count or BUCKET_FLAG in table[::ELEMENT_SIZE]:
             self.are_plain = False
             return
-        start, key_sizes, value_sizes = packed_items(page)
+        start, key_sizes, value_sizes = packed_items(page)  # `start` is 0 or less for holes or damage
         if start > 0 and key_sizes.count(self._key_size) == count:
             self._table = table
             places = accumulate(map(add, key_sizes, value_sizes), initial=start)

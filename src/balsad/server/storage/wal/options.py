@@ -38,9 +38,16 @@ class WalOptions:
         failed: Callable[[StorageError], None] | None = None,
         cpu_wait_s: Callable[[int], float] = cpu_wait_s,
     ) -> None:
-        """`on_sync` gets the seconds of each fdatasync, `on_write` the bytes and seconds of each write.
+        """All arguments are stored under their own names:
 
-        `failed` gets the error of a write or sync that fails after `save` has returned.
+        sync            how to wait for the disk: one of the four constants above
+        segment_bytes   the size of a segment file
+        on_sync         gets the seconds of each fdatasync
+        on_write        gets the bytes and seconds of each write
+        clock           measures those durations
+        make_waiter     creates what waits for a sync outside the event loop, by default a helper process
+        failed          gets the error of a write or sync that fails after the writer's `save` has returned
+        cpu_wait_s      returns the total seconds that a process, by its ID, has waited for a CPU; 0 is this thread
         """
         self.sync = sync
         self.segment_bytes = segment_bytes
