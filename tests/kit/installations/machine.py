@@ -9,14 +9,18 @@ from tests.kit.hosts.systemd_hosts import SystemdHost
 
 # The host's control groups are below those of the test, whose limits therefore still apply.
 _GROUPS = """set -e
-for line in $(cat /proc/self/cgroup); do
-    tree=$(echo $line | cut -d: -f2 | sed 's/^name=//')
-    group=/sys/fs/cgroup/${{tree:-unified}}${{line##*:}}/{group}
-    mkdir $group
+enter() {{
+    mkdir -p $group
     case $tree in
         cpuset) for file in cpuset.cpus cpuset.mems; do cat $group/../$file > $group/$file; done ;;
     esac
     echo $$ > $group/cgroup.procs
+}}
+for line in $(cat /proc/self/cgroup); do
+    tree=$(echo $line | cut -d: -f2 | sed 's/^name=//')
+    group=/sys/fs/cgroup/${{tree:-unified}}${{line##*:}}/{group}
+    # The systemd of a plain SystemdHost sees the controllers' roots, and removes any group there while it is empty.
+    enter || enter || enter
 done
 exec ip netns exec {name} unshare --pid --fork --kill-child --mount --uts --ipc --cgroup sh -c {boot}
 """
