@@ -22,7 +22,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, read_at_each
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import ClusterState, Read, quorum_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
@@ -56,6 +58,33 @@ def take_survey(
 
     Raises Problem only for what the operator must correct first, such as a wrong password.
     """
+    survey = _survey_once(sources, depth, new_addresses, gone)
+    if depth.is_thorough and _has_quorum_returned(sources.session, survey):
+        # The members' files were read at different times while they took writes, and may seem to be of two histories.
+        return _survey_once(sources, depth, new_addresses, gone)
+    return survey
+
+
+def _has_quorum_returned(session: ClusterSession, survey: ClusterSurvey) -> bool:
+    """Whether the members, which had no quorum when the survey probed them, have one now. Raises Problem."""
+    facts = survey.facts
+    running = [member for member in facts.voters if member.host.is_running]
+    if facts.has_quorum or len(running) < quorum_of(len(facts.voters)) or _shows_quorum(survey.members):
+        return False
+    if Read.SERVED not in session.call(read_at_each(session.client)):  # it needs no login, which could take long
+        return False
+    session.reconnect(session.connection)  # a login fails without a quorum, so the session may be anonymous
+    members, _ = probe_endpoints(session)
+    return _shows_quorum(members)
+
+
+def _shows_quorum(members: Sequence[MemberStatus]) -> bool:
+    return bool(members) and cluster_health(members).state not in (ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
+
+
+def _survey_once(
+    sources: SurveyInputs, depth: Depth, new_addresses: Mapping[str, str] | None, gone: Collection[str]
+) -> ClusterSurvey:
     survey = survey_members(sources, depth, new_addresses, gone=gone)
     if not depth.is_thorough or not survey.facts.members:
         return survey
