@@ -190,7 +190,7 @@ class ClientConnection(FastResponses):
 
     def ask(self, path: str, metadata: Metadata, message: bytes) -> Reply:
         """Begin a unary call, for a task to await."""
-        size = len(message) + 5
+        size = len(message) + 5  # with gRPC's message head: a compression flag and the length
         number = self._next_id
         reply = Reply(number, None, 0)
         reply._loop, reply._callback = self.loop, None
@@ -214,7 +214,7 @@ class ClientConnection(FastResponses):
         self.out += (
             pack_frame_head(len(block) << 8 | HEADERS, FLAG_END_HEADERS, number),
             block,
-            MESSAGE_HEAD.pack(size << 8, FLAG_END_STREAM, number, 0, size - 5),
+            MESSAGE_HEAD.pack(size << 8, FLAG_END_STREAM, number, 0, size - 5),  # the frame's and the message's head
             message,
         )
         return reply
@@ -308,7 +308,7 @@ class ClientConnection(FastResponses):
         queue = call.queue
         while queue:
             data, last = queue[0]
-            if not data:
+            if not data:  # queued by `finish`, to end the stream
                 queue.popleft()
                 self.out.append(frame(DATA, FLAG_END_STREAM, call.id, b""))
                 continue
@@ -398,17 +398,17 @@ class ClientConnection(FastResponses):
             # Frames that occur in every response are handled inline, the rest in separate functions.
             if kind == HEADERS and flags == FLAG_END_HEADERS:
                 headers = known.get(payload)
-                if headers is None or headers.before_end is not None:
+                if headers is None or headers.before_end is not None:  # a new block, or one that means an error
                     self._on_headers(flags, stream_id, payload)
                 else:
-                    self._before = payload  # the normal start of a response; `FastResponses` may learn it
+                    self._before = payload  # the block that precedes a response's data; `_on_headers` uses it
             elif kind == HEADERS and flags & _WHOLE_HEADERS == FLAG_END_HEADERS:
                 self._on_headers(flags, stream_id, payload)
             elif kind == WINDOW_UPDATE:
                 if stream_id or self._held_back:
                     self._on_window_update(stream_id, payload)
                 else:
-                    self._window += int.from_bytes(payload, "big") & WINDOW_MAX
+                    self._window += int.from_bytes(payload, "big") & WINDOW_MAX  # no call is waiting for it
             elif kind == PING and not flags and length == 8:
                 if payload == _MEASURING_PING and not self._held_back:
                     self.ping_waits = True
@@ -500,7 +500,7 @@ class ClientConnection(FastResponses):
         if call.buffer is None:
             call.buffer = bytearray()
         buffer = call.buffer
-        if isinstance(call, Stream) and call.on_part is not None:
+        if isinstance(call, Stream) and call.on_part is not None:  # its reader takes the raw bytes, not messages
             call.on_part(payload)
             self._after_data(call, flags, 0)
             return
@@ -511,7 +511,7 @@ class ClientConnection(FastResponses):
             if end > len(buffer):
                 missing = end - len(buffer)
                 break
-            if buffer[pos]:
+            if buffer[pos]:  # the compression flag
                 self._withdraw(call)
                 self._end(call, Status(INTERNAL, "grpc: compressed message without grpc-encoding"))
                 return
@@ -542,7 +542,7 @@ class ClientConnection(FastResponses):
         """Send a window update for the consumed bytes; while paused, only for the rest of the current message."""
         credit = call.to_credit
         if call.paused:
-            credit = missing - (self._stream_window - credit)
+            credit = missing - (self._stream_window - credit)  # what the message needs beyond the remaining window
         elif credit < self._stream_window // 4:
             return
         if credit > 0 and not call.finished:
@@ -564,13 +564,13 @@ class ClientConnection(FastResponses):
         known = self._response_blocks.known
         headers = known.get(block)
         if headers is None:
-            self._expected = None  # The new block may change what others mean.
+            self._expected = None  # Reset the fast path: the new block may change HPACK's table, and so other blocks.
             try:
                 headers = self._response_blocks.read(block)
             except BlockError as error:
                 raise Http2Error(PROTOCOL_ERROR, str(error)) from error
         if not flags & FLAG_END_STREAM:
-            if headers.before_end is not None and stream_id in self._streams:
+            if headers.before_end is not None and stream_id in self._streams:  # the status of a non-gRPC response
                 self.out.append(rst_stream(stream_id, CANCEL))
                 self._end(self._streams.pop(stream_id), headers.before_end)
                 self._start_waiting()
@@ -581,9 +581,9 @@ class ClientConnection(FastResponses):
         if call.queue:  # the server has ended the call before the whole request was sent
             self.out.append(rst_stream(stream_id, NO_ERROR))
             call.queue = None
-        self._end(call, headers.at_end)
+        self._end(call, headers.at_end)  # the status that this block means as trailers
         if call.answer is not None and block in known and self._before in known:
-            self._expect(self._before, block, headers.at_end)  # the next responses probably have the same blocks
+            self._expect(self._before, block, headers.at_end)  # teach the fast path this pair of header blocks
         if self._waiting:
             self._start_waiting()
 

@@ -1,4 +1,13 @@
-"""Alerts, decisions and entries of the action log as text, and the guard's log."""
+"""Alerts, decisions and entries of the action log as text, and the guard's log.
+
+An *action* is an automatic repair by the guard. The *action log* (journal.py) has an `Entry` for each of these events:
+
+    BEGIN, END    of the action in `entry.act`; an END has its `result`
+    PAUSE         suspends actions until `entry.until`; with `entry.maintenance`, it is an operation's *window*
+    RESUME        ends a pause, or abandons an action or a window
+
+The `about` of an alert or action is its subject, usually a member's name.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +55,11 @@ def problem_text(texts: Texts, problem: Problem) -> str:
 
 
 def notification_text(context: Context, notification: Notification, *, with_sender: bool = True) -> str:
-    """The cluster, the problem, the command that fixes it, and the sender. Details come last, as services truncate."""
+    """Format an alert, or its resolution: the cluster, the problem, the command that fixes it, and the sender.
+
+    Details come last, because notification services truncate long texts. An *escalation* goes to a channel that has
+    already been notified of this alert.
+    """
     texts, alert = context.text, notification.alert
     headline = "guard.found"
     if notification.is_resolved:
@@ -65,7 +78,11 @@ def notification_text(context: Context, notification: Notification, *, with_send
 
 
 def _statement(texts: Texts, alert: Alert) -> str:
-    """The text of an alert without its advice. The state file has the text only as a whole, so it is written again."""
+    """Return the text of an alert without its advice, for the message that says that it is resolved.
+
+    A freshly rendered text knows where its advice begins, but one from the state file does not. So it is rendered again
+    from the alert's facts, and that version is used if it is the same.
+    """
     with suppress(KeyError):  # the guard's own alerts do not keep their facts
         if (again := texts.finding(alert.id, alert.about, alert.facts)) == alert.text:
             return statement_of(again)
@@ -83,11 +100,12 @@ def message_of(context: Context, notification: Notification) -> Message:
 
 
 def action_text(texts: Texts, action: ActionRecord | Decision) -> str:
+    """Name an action that was run, or that the rules have decided on, with its member."""
     return texts(f"guard.action.{action.action}", member=action.about)
 
 
 def result_text(texts: Texts, action: ActionRecord, result: str) -> str:
-    """How an action ended, and why it began."""
+    """Say how an action ended, and why it began. `result` is a `Result`, or BEGIN if the action has not ended."""
     done = texts(f"guard.done.{action.action}", member=action.about)
     reason = reason_text(texts, action.why)
     return texts(f"guard.result-{result}", action=action_text(texts, action), done=done, reason=reason)
@@ -95,7 +113,7 @@ def result_text(texts: Texts, action: ActionRecord, result: str) -> str:
 
 def reason_text(texts: Texts, reason: Reason) -> str:
     """Format a `Reason`. Its fields `time` and `action` are stored raw, and are converted to text here."""
-    fields = dict(reason.places)
+    fields = dict(reason.places)  # the values for the placeholders of its text
     if isinstance(at := fields.get("time"), float):
         fields["time"] = format_local_time(at)
     if "action" in fields:
@@ -143,10 +161,12 @@ def audit_entries(texts: Texts, entries: Iterable[Entry]) -> list[dict[str, Any]
 
 
 def _host(entry: Entry) -> str:
+    """Return the host of the entry's writer. `by` is a host name, which may be followed by a colon and an ID."""
     return entry.by.partition(":")[0]
 
 
 def _entry_text(texts: Texts, entry: Entry) -> str:
+    """Describe an entry by its kind: an action, a resume, a maintenance window or a pause."""
     if entry.act is not None and entry.event in (Event.BEGIN, Event.END):
         return f"{result_text(texts, entry.act, entry.result or Event.BEGIN)} {entry.detail}".rstrip()
     if entry.event == Event.RESUME:
@@ -157,7 +177,7 @@ def _entry_text(texts: Texts, entry: Entry) -> str:
 
 
 def _latest(entries: Iterable[Entry]) -> list[Entry]:
-    """Only the last entry of each action and of each maintenance window."""
+    """Keep only the newest entry of each action and of each maintenance window. `entries` must be newest first."""
     latest: list[Entry] = []
     seen: set[object] = set()
     for entry in entries:

@@ -2,6 +2,8 @@
 
 A *segment* is a file in the backup target with the changes of a range of revisions, and its *moments* relate those
 revisions to times. A `ChangeStore` reads the segments of one timeline. stored_versions.py uses this module.
+
+A search may take long, so it takes a callback `is_late`, which says that the caller's time is up.
 """
 
 from __future__ import annotations
@@ -23,7 +25,10 @@ from balsad.client.messages import KeyValue
 
 @dataclass(slots=True)
 class Found:
-    """Versions, newest first. `ended_ms` is set if the search ended early, at that time."""
+    """Versions, newest first.
+
+    `ended_ms` is 0 unless the search ran out of time. It then is the time of the oldest segment that was searched.
+    """
 
     versions: list[Version] = field(default_factory=list)
     ended_ms: int = 0
@@ -36,9 +41,13 @@ class StoredChanges:
         self._stores: dict[Segment, ChangeStore] = {}
         """Each segment that is used, with the store from which it is read."""
         self._damaged: list[Segment] = []
+        """The unreadable segments. They only show how far back the history should reach."""
 
     def add(self, store: ChangeStore, segments: Sequence[Segment], damaged: Sequence[Segment] = ()) -> bool:
-        """Add the segments with revisions that are still missing. Returns whether there were any."""
+        """Add those segments that have a revision which no earlier added one has. Returns whether there were any.
+
+        So the store that is added first is preferred for each revision.
+        """
         self._damaged += damaged
         missing = gaps(self._stores, 1, max((segment.last for segment in segments), default=0))
         count = len(self._stores)
@@ -59,7 +68,7 @@ class StoredChanges:
 
 
 class History:
-    """Searches the segments of a cluster. Times that were read are cached."""
+    """Searches segments that one `ChangeStore` can read, newest first. The times that it has read are cached."""
 
     def __init__(self, store: ChangeStore, segments: Sequence[Segment]) -> None:
         self._store = store
@@ -81,7 +90,7 @@ class History:
                     raise self._store.damaged(segment, error) from error
                 if within:
                     result.versions += within
-                    before = within[-1].revision
+                    before = within[-1].revision  # segments may overlap, and no version must be listed twice
             if len(result.versions) >= limit:
                 break
             if is_late():
@@ -91,13 +100,17 @@ class History:
         return result
 
     def deletions(self, prefix: bytes, is_late: Callable[[], bool]) -> tuple[list[Deletion], int]:
-        """The revisions that delete keys below a prefix, and `Found.ended_ms`. Raises Problem."""
+        """Return each revision that deletes keys below a prefix, with their number. Raises Problem.
+
+        The second value is as `Found.ended_ms`.
+        """
         counts: dict[int, int] = {}
         ended_ms = 0
         for segment, data in self._store.read_all(self._segments):
             try:
                 changes = whole_changes(segment, data) if _may_contain(segment, data, prefix) else ()
                 below = (change for change in changes if data.startswith(prefix, change.key_start, change.key_end))
+                # Replace the counts instead of adding them, because overlapping segments repeat a revision.
                 counts |= Counter(change.revision for change in below if change.is_deletion)
             except SegmentError as error:
                 raise self._store.damaged(segment, error) from error
@@ -116,13 +129,18 @@ class History:
             if holder not in self._moments:
                 self._moments[holder] = self._store.moments(holder)
             moment = time_of_revision(self._moments[holder], revision)
+            # With `since_ms`, the archiver was disconnected or behind, so only a range of times is known.
             if moment is not None and not moment.since_ms:
                 times_ms[revision] = moment.time_ms
         return times_ms
 
 
 def _may_contain(segment: Segment, data: bytes, needle: bytes) -> bool:
-    """Whether a segment must be parsed. No checksum has covered one that was not packed, or whose header is damaged."""
+    """Whether a segment must be parsed: it has the `needle`, or it may be damaged in a way that only parsing shows.
+
+    Unpacking verifies a checksum. If `data` has the size of the stored file, nothing was unpacked, because the file is
+    not compressed or its header is damaged. Then the absence of the needle proves nothing.
+    """
     return needle in data or len(data) == segment.size
 
 

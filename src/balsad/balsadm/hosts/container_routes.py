@@ -28,17 +28,19 @@ _RESCAN_S: Final = 0.5
 
 
 class ContainerRoutes:
-    """For the members of one cluster. It may be used from several threads."""
+    """The routes to one cluster's members, as `routes.Containers`. It may be used from several threads."""
 
     def __init__(self, members: Sequence[InstalledMember]) -> None:
         self._containers = {place: member.server.container for member in members for place in _places(member.server)}
-        """By host and port; empty for a process that no runtime lists."""
+        """The container's name for each host and port of a member; empty if no runtime lists its process."""
         self._processes = {member.server.container: member.server for member in members if member.server.pid}
+        """The running etcd process in each container, by the container's name."""
         self._scanned_at = time.monotonic()
         self._mutex = threading.Lock()
 
     @property
     def hosts(self) -> frozenset[str]:
+        """The names and addresses that lead to these members."""
         return frozenset(host for host, _ in self._containers)
 
     def route(self, host: str, port: int) -> tuple[str, int]:
@@ -49,17 +51,18 @@ class ContainerRoutes:
         container = self._containers.get((host, port))
         if container is None or (process := self._process_in(container)) is None:
             return host, port
-        # A published port may have another number than the one inside.
+        # A port at which the process does not listen is a published one, with another number inside. It needs no route.
         ports = [number for _, number in listen_addresses(process)]
         if port not in ports:
             return host, port
+        # Take the first of the container's addresses that this machine can reach.
         for address in own_addresses(process.pid):
             try:
                 socket.create_connection((address, port), _CONNECT_S).close()
             except ConnectionRefusedError:
                 pass  # the container is reachable, and the member does not listen yet
             except OSError:
-                continue  # as with rootless podman
+                continue  # the address cannot be reached from here, as with rootless podman
             return address, port
         return host, port
 
@@ -79,7 +82,7 @@ class ContainerRoutes:
 
 
 def is_isolated(member: InstalledMember) -> bool:
-    """Whether it has, or may have once it runs, a network of its own."""
+    """Whether a running member has its own network namespace. A stopped one is assumed to if it is in a container."""
     server = member.server
     return not shares_namespace(server.pid, "net") if server.pid else bool(server.container)
 
@@ -92,7 +95,11 @@ def listens_only_inside(member: InstalledMember) -> bool:
 
 
 def endpoints_from_here(member: InstalledMember) -> list[str]:
-    """Its client URLs. A container's loopback address is replaced by its name or address, unless TLS checks it."""
+    """Return a member's client URLs as this machine can use them.
+
+    In an http URL, a container's loopback address is replaced by the container's name or address. An https URL stays as
+    it is, because the certificate is verified against its host.
+    """
     server = member.server
     addresses = own_addresses(server.pid)
     if not addresses:
@@ -107,7 +114,11 @@ def endpoints_from_here(member: InstalledMember) -> list[str]:
 
 
 def _places(server: EtcdServer) -> Iterator[tuple[str, int]]:
-    """Every host and port by which it may be named."""
+    """Yield every host and port by which a connection to this server may be addressed.
+
+    For each client and peer URL, those are its own host, the container's name and addresses, and for a loopback URL the
+    other names of the loopback address.
+    """
     aliases = [server.container.lower(), *own_addresses(server.pid)]
     for url in (*server.endpoints, *(server.peer_urls or ("http://localhost:2380",))):
         with suppress(ValueError):

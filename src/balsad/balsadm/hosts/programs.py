@@ -1,4 +1,9 @@
-"""Identifies, tests, fetches and installs the etcd and balsad programs on a host. All functions raise Problem."""
+"""Identifies, tests, fetches and installs the etcd and balsad programs on a host. All functions raise Problem.
+
+A service may start a *program file*, which is the server itself, or a *start script*, which wraps it. Only a program
+file is safe to run for a test. The two are told apart by the file's *head*, its first bytes. `_SCRIPT.call` runs a
+function of programs.sh, or a plain command. `run_once` reuses the result within a survey.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +23,7 @@ _SCRIPT: Final = PERSIST + load_script(__name__, "programs.sh")
 _INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
 """The path of a release that balsadm has installed."""
 _REJECTED_FLAG: Final = re.compile(r"(?:not defined:|for flag|for) -([\w-]+)")
+"""Finds the flag's name in Go's errors for an unknown flag, and for an invalid value."""
 _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)
 """An executable, or one of the scripts that balsad's wheel installs."""
 
@@ -46,11 +52,15 @@ def program_error(machine: Machine, path: str) -> str:
     head = machine.run(_SCRIPT.call("print_head", path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
     if is_program_file(path, head):
         return machine.run(_SCRIPT.call("version_error", path))
+    # A file that is neither an executable nor a script cannot be started at all.
     return "exec format error" if head and not head.startswith("#!") else ""
 
 
 def is_program_file(path: str, head: str) -> bool:
-    """Whether a file that begins with `head` is no start script. balsadm has tried the releases that it installed."""
+    """Whether a file that begins with `head` is the server itself, and no start script.
+
+    The path of a release that balsadm has installed is enough, because balsadm has run that file before.
+    """
     return bool(_PROGRAM_FILE.search(head) or _INSTALLED.search(path))
 
 
@@ -71,6 +81,7 @@ def unknown_flags(machine: Machine, path: str, flags: Mapping[str, str]) -> list
         return []
     remaining = {name: value for name, value in flags.items() if name != "version"}
     unknown = []
+    # Try the flags, drop the one that etcd rejects, and repeat. A flag with an invalid value is dropped but not listed.
     while error := flag_error(machine, path, [f"--{name}={value}" for name, value in remaining.items()]):
         rejected = _REJECTED_FLAG.search(error)
         if rejected is None or rejected[1] not in remaining:
@@ -82,7 +93,7 @@ def unknown_flags(machine: Machine, path: str, flags: Mapping[str, str]) -> list
 
 
 def config_keys(machine: Machine, program: str) -> list[str]:
-    """The keys that an etcd reads from its config file, among other words."""
+    """Return words from the program's file, among which are all keys that it reads from its config file."""
     return machine.run(_SCRIPT.call("config_keys", program)).split()
 
 
@@ -106,5 +117,5 @@ def unpack_archive(machine: Machine, archive: str, directory: str) -> None:
 
 
 def install_archive(machine: Machine, archive: str, directory: str) -> None:
-    """The same for a new directory, which appears only if the `etcd` in it runs on the host."""
+    """Unpack a local .tar into a new directory of the host, which appears only if the `etcd` in it runs there."""
     machine.run(_SCRIPT.call("install_program", directory), send=archive, timeout_s=DISK_WORK_S)

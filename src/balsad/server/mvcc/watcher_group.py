@@ -15,14 +15,23 @@ if TYPE_CHECKING:
 
 # The states of a watcher; `watch.py` has their table.
 SYNCED: Final = 0
+"""It is up to date, and gets each write at once."""
 UNSYNCED: Final = 1
+"""It is behind, and catches up from the store."""
 VICTIM: Final = 2
+"""Its client had no space for a batch of events, which its stream holds for a retry."""
 GONE: Final = 3
+"""It is canceled."""
 WAITING: Final = 4
+"""Its next revision has so many events that they are encoded over several event-loop iterations."""
 
 
 class Watcher:
-    """A watch. It has received all events before `min_revision`, and none from that revision on."""
+    """A watch. It has received all events before `min_revision`, and none from that revision on.
+
+    It watches the keys from `key` to before `end`. `start_revision` is the revision at which the watch began.
+    `no_put` and `no_delete` filter out those events. With `wants_previous`, events include the key's previous value.
+    """
 
     __slots__ = (
         "end",
@@ -59,12 +68,12 @@ class Watcher:
         self.no_delete = no_delete
         self.wants_previous = wants_previous
         self.state = UNSYNCED
-        # Whether it has missed too much for `catch_up` to use the index.
+        # Whether it has missed so much that `catch_up` must scan the database, instead of using the key index.
         self.needs_scan = False
 
     @property
     def options(self) -> int:
-        """Equal for watchers that get the same events from the same changes."""
+        """The three options as bits of one number. Watchers with equal numbers get the same events from a change."""
         return self.no_put + 2 * self.no_delete + 4 * self.wants_previous
 
     def covers(self, key: bytes) -> bool:
@@ -86,22 +95,22 @@ class WatcherGroup:
 
     def add(self, watcher: Watcher) -> None:
         if watcher.end == b"":
-            together = self._by_key.get(watcher.key)
-            if together is None:
-                together = self._by_key[watcher.key] = {}
+            same_range = self._by_key.get(watcher.key)
+            if same_range is None:
+                same_range = self._by_key[watcher.key] = {}
         else:
-            together = self._ranges.get(watcher.key, watcher.end)
-            if together is None:
-                together = {}
-                self._ranges.insert(watcher.key, watcher.end, together)
-        together[watcher] = None
+            same_range = self._ranges.get(watcher.key, watcher.end)
+            if same_range is None:
+                same_range = {}
+                self._ranges.insert(watcher.key, watcher.end, same_range)
+        same_range[watcher] = None
         self.size += 1
 
     def remove(self, watcher: Watcher) -> None:
         if watcher.end == b"":
-            together = self._by_key[watcher.key]
-            del together[watcher]
-            if not together:
+            same_range = self._by_key[watcher.key]
+            del same_range[watcher]
+            if not same_range:
                 del self._by_key[watcher.key]
         else:
             group = self._ranges.get(watcher.key, watcher.end)
@@ -113,8 +122,8 @@ class WatcherGroup:
 
     def watching(self, key: bytes) -> list[Watcher]:
         """The watchers of a key, as a new list: the group may change while it is used."""
-        together = self._by_key.get(key)
-        watchers = [] if together is None else list(together)
+        same_range = self._by_key.get(key)
+        watchers = [] if same_range is None else list(same_range)
         if len(self._ranges):
             for others in self._ranges.stab(key):
                 watchers.extend(others)
@@ -123,24 +132,26 @@ class WatcherGroup:
     def sets_watching(self, key: bytes) -> list[dict[Watcher, None]]:
         """The watchers of a key, as the group's own sets: one for each watched key or range."""
         sets = list(self._ranges.stab(key)) if len(self._ranges) else []
-        together = self._by_key.get(key)
-        return sets if together is None else [together, *sets]
+        same_range = self._by_key.get(key)
+        return sets if same_range is None else [same_range, *sets]
 
     def watching_any(self, keys: SortedKeys) -> list[Watcher]:
+        """The watchers that watch at least one of these keys."""
         watchers: list[Watcher] = []
-        for key, together in self._by_key.items():
-            if keys.between(key, key + b"\0", 1):
-                watchers.extend(together)
-        for _, _, together in self._ranges.items():
-            first = next(iter(together))
+        for key, same_range in self._by_key.items():
+            if keys.between(key, key + b"\0", 1):  # whether `keys` has this key; 1 limits the result
+                watchers.extend(same_range)
+        for _, _, same_range in self._ranges.items():
+            # All watchers of a set have the same range. Unlike the tree, a watcher has it in the form for `between`.
+            first = next(iter(same_range))
             if keys.between(first.key, first.end, 1):
-                watchers.extend(together)
+                watchers.extend(same_range)
         return watchers
 
     def all(self) -> list[Watcher]:
         watchers: list[Watcher] = []
-        for together in self._by_key.values():
-            watchers.extend(together)
-        for _, _, together in self._ranges.items():
-            watchers.extend(together)
+        for same_range in self._by_key.values():
+            watchers.extend(same_range)
+        for _, _, same_range in self._ranges.items():
+            watchers.extend(same_range)
         return watchers

@@ -3,6 +3,15 @@
 A long txn, such as a delete of a hundred thousand keys, may stay open over many event-loop iterations ("apart").
 Meanwhile readers see the revision before it, which the index still has. The txn's rows are kept apart until its end, so
 that they are neither visible nor committed. There must be no other write.
+
+A *row* is an item of the db's `key` bucket. Its name is a revision: `main` is the txn's revision, and `sub` counts its
+changes. Its value is an encoded KeyValue; that of a delete, a *tombstone*, has only the key. Each change updates:
+
+    store.index    the revisions of each key; `live` has the keys that exist now
+    _rows          the rows for the next commit: the store's own dict, or a separate one while the txn is apart
+    store.cache    the newest KeyValue of a key
+    store.head     the highest revision in the index; it is above `current_revision` until the txn ends
+    store.leases   the lease to which each key is attached
 """
 
 from __future__ import annotations
@@ -41,9 +50,9 @@ class WriteTxn:
         # The changes in order; the place in the lists is the sub revision.
         self._are_deletes: list[bool] = []
         self._keys: list[bytes] = []
-        self._kvs: list[bytes] = []  # as stored
+        self._kvs: list[bytes] = []  # the encoded KeyValue or tombstone of each change
         self._ended = False
-        self._sort: MergeSort[bytes] | None = None
+        self._sort: MergeSort[bytes] | None = None  # sorts the changed keys of a large txn; see `prepare_end`
 
     @property
     def revision(self) -> int:
@@ -55,12 +64,17 @@ class WriteTxn:
         return self.put_fields(key, key_field(key), uvarint(len(value)) + value if value else b"", lease)
 
     def put_fields(self, key: bytes, key_bytes: bytes, value_field: bytes, lease: int) -> int:
-        """`put` with a request's bytes: the key with tag and length, the value with its length, or b""."""
+        """Like `put`, with bytes that are already encoded, as in a request.
+
+        `key_bytes` is the key with its tag and length. `value_field` is the value with its length, or b"" if empty.
+        """
         assert not self._ended
         store = self._store
         main = self._main
         sub = len(self._keys)
         _, _, created, version = store.index.put(key, main, sub)
+        # Encode the KeyValue by hand. Its tags are 0x10 create_revision, 0x18 mod_revision, 0x20 version, 0x2a value
+        # and 0x30 lease. `LAST` is a table of the varints below 16384.
         kv = b"%b\x10%b\x18%b\x20%b" % (
             key_bytes,
             self._main_bytes if created == main else uvarint(created),
@@ -119,6 +133,7 @@ class WriteTxn:
                 self._delete(key)
 
     def _delete(self, key: bytes) -> None:
+        """Delete one key, which must exist."""
         store = self._store
         main = self._main
         sub = len(self._keys)
@@ -130,7 +145,7 @@ class WriteTxn:
         self._are_deletes.append(True)
         self._keys.append(key)
         self._kvs.append(tombstone)
-        store.move_lease(key, 0)
+        store.move_lease(key, 0)  # detaches the key from its lease, if it has one
 
     def _delete_all(self, keys: list[bytes]) -> None:
         """Delete the keys everywhere but in the index, from which they are removed already."""
@@ -138,6 +153,7 @@ class WriteTxn:
         main = self._main
         sub = len(self._keys)
         store.head = main
+        # These lines do what `key_field` and `tombstone_key` do in `_delete`, without a Python call for each key.
         heads = {size: b"\x0a" + uvarint(size) for size in set(map(len, keys))}
         tombstones = [heads[len(key)] + key for key in keys]
         subs = range(sub, sub + len(keys))
@@ -164,9 +180,11 @@ class WriteTxn:
         return self._store.range_from(self.revision, key, end, revision, limit, count_only, keys_only)
 
     def get(self, key: bytes) -> bytes | None:
+        """The newest encoded KeyValue of a key, including this txn's writes; None if the key does not exist."""
         return self._store.newest(key)
 
     def meta(self, key: bytes) -> KeyMeta | None:
+        """A key's (mod, sub, create, version), including this txn's writes; None if the key does not exist."""
         return self._store.index.live.get(key)
 
     def prepare_end(self, count: int) -> bool:
@@ -198,8 +216,10 @@ class WriteTxn:
             store.rows.update(self._rows)
             store.end_apart()
         store.current_revision = main
+        # Only synced (up-to-date) watchers are notified. The others read the changes from the store later.
         if not store.watchers.synced.size:
             return main
+        # Finish the sort if the caller has not. It exists only if there are too many events to send at once.
         while not self.prepare_end(len(self._keys)):
             pass
         if self._sort is not None:

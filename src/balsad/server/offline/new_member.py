@@ -43,10 +43,14 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _TERM: Final = 1
+"""The Raft term of the new log."""
 
 
 def found_cluster(options: RestoreOptions, resolve: Callable[[str], str] | None) -> Cluster:
-    """The new cluster that the flags describe, after validating this member's entry in it. Raises: OpsError."""
+    """Found (create) the cluster that the flags describe, and validate this member's entry. Raises: OpsError.
+
+    `resolve` looks up host names, so that URLs can be compared; None selects the default resolver.
+    """
     try:
         peer_urls = parse_urls(options.initial_advertise_peer_urls.split(","))
         peers_by_name = parse_url_map(options.initial_cluster)
@@ -81,6 +85,9 @@ def write_member(
 ) -> int:
     """Write the member's other files, adapt its db, and verify the result; returns the revision.
 
+    `staging` is the new data directory before it gets its final name, and already has the db file. `rewrite_db`
+    explains `bump_revision` and `check_it`. `v2_tree` is the `saved_tree` of `write_log`.
+
     Raises: OpsError, StorageError, OSError.
     """
     revision = rewrite_db(disk, cluster, staging.db, bump_revision, check_it=check_it)
@@ -92,9 +99,10 @@ def write_member(
 def rewrite_db(
     disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool | None, skipped_index: int = 0
 ) -> int:
-    """Replace the old members with the new ones; returns the revision. The result is the same for each of them.
+    """Replace the old members in a db file with the new ones; returns the revision. All members get the same result.
 
-    `check_it`: whether all pages are checked, or only the tree; None if the caller has checked the file.
+    `bump_revision`: how much is added to the revision; 0 keeps it.
+    `check_it`: True checks all pages, False only walks the tree, and None does neither, as the caller has checked.
     `skipped_index`: the Raft index after which the new log begins. `write_log` must get the same.
     """
     with closing(Backend.open(disk, path, appends=True)) as backend:
@@ -107,11 +115,12 @@ def rewrite_db(
         revision = last_revision(view)
         log.info("Trimming membership information from the backend...")
         cluster.use_buckets(backend)
-        cluster.push()
+        cluster.push()  # replaces the members in the db's buckets
         for bucket in (schema.KEY, schema.META):
             backend.create_bucket(bucket)
         if schema.read_storage_version(backend):
-            # It determines the level at startup. Without the cluster version, a lower level may also be chosen.
+            # From etcd 3.6 on, a db has a storage version, which decides as which release the member starts. The old
+            # cluster's version and downgrade state are removed, so that a lower release can be chosen too.
             for key in (schema.CLUSTER_VERSION, schema.DOWNGRADE):
                 backend.delete(schema.CLUSTER, key)
         if bump_revision:
@@ -120,6 +129,7 @@ def rewrite_db(
                 raise OpsError(f"--bump-revision {bump_revision} goes beyond the last revision")
             raise_revision(backend, revision)
         ids = cluster.member_ids()
+        # The new log has one entry for each member, and the db counts them all as applied.
         schema.write_consistent_index(backend, skipped_index + len(ids), _TERM)
         schema.write_conf_state(backend, ConfState(voters=tuple(ids)))
     return revision
@@ -142,12 +152,14 @@ def write_log(
     tree = V2Store()
     if saved_tree:
         recover(tree, saved_tree)
+        # Remove the old cluster's membership from the tree.
         for node in tree.get(CLUSTER_NAMESPACE, in_order=True).node.nodes or ():
             tree.delete_tree(node.key)
     entries: list[Entry] = []
     for at, member in enumerate(cluster.members(), 1):
         change = ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))
         entries.append(Entry(EntryType.CONF_CHANGE, _TERM, at, encode_conf_change(change)))
+    # Adding the members to an empty cluster writes them into its v2 tree, which becomes the snapshot.
     fresh = Cluster(server_version=cluster.server_version)
     fresh.use_tree(tree)
     for member in cluster.members():
@@ -164,7 +176,7 @@ def write_log(
     ids = cluster.member_ids()
     snapshot = Snapshot(skipped_index + len(entries), _TERM, ConfState(voters=tuple(ids)), save_tree(tree))
     metadata = encode_metadata(cluster.local_id, cluster.cluster_id)
-    hard_state = HardState(_TERM, ids[0], snapshot.index)
+    hard_state = HardState(_TERM, ids[0], snapshot.index)  # the term, the vote and the commit index
     write_first_log(disk, staging, metadata, hard_state, snapshot, () if skipped_index else entries)
 
 

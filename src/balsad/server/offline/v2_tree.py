@@ -40,6 +40,7 @@ from balsad.server.v2store.requests import (
 from balsad.server.v2store.store import Store
 
 _ANY_VERSION: Final = Version.parse("3.999.0")
+"""The server version for the replay. It is above every release, so it accepts the log of any of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +57,10 @@ def replay_tree(data_dir: str) -> ReplayedTree:
     """
     place = DataDir(data_dir)
     with scan_log(place.wal) as log:
+        # The tree is the state at index `start`. The entries after it have no gap up to index `end`.
         tree, start = _newest_tree(place, log)
         end = log.unbroken_until(start)
+        # The v2 tree also stores the membership, so changes to `cluster` are written to it.
         cluster = Cluster(server_version=_ANY_VERSION, learners_max=sys.maxsize)
         cluster.use_tree(tree)
         try:
@@ -66,9 +69,12 @@ def replay_tree(data_dir: str) -> ReplayedTree:
                 _apply(entry, tree, cluster)
         except (ValueError, WireError, DecodeError) as error:
             raise OpsError(f"failed to replay the v2 store: {error}") from error
+        # A last write that a crash has torn hides nothing. Other damage at the end may hide further entries.
         is_end_known = all(defect.is_torn for defect in log.damage_at_end)
-        # The entries of a restored member do not contain the keys of its first snapshot.
+        # Without a .snap file, the replay begins with an empty tree. That may be wrong for a restored member, whose
+        # entries do not contain the keys of its first snapshot.
         is_start_known = bool(start) or not log.may_be_restored
+        # A gap has ended the replay early if the log shows that a later entry or snapshot existed.
         has_reached_end = end >= max(log.last_index, log.snapshot_index)
         return ReplayedTree(tree, is_complete=is_start_known and is_end_known and has_reached_end)
 
@@ -79,7 +85,9 @@ def _newest_tree(place: DataDir, log: ScannedLog) -> tuple[Store, int]:
     for path in sorted(glob.glob(os.path.join(glob.escape(place.snap), "*.snap")), reverse=True):
         with suppress(StorageError, SavedStoreError):  # the log may still reach back to an older one
             snapshot = snapshotter.read(path)
-            if log.damage or snapshot.index <= log.snapshot_index:  # etcd ignores a file that its log does not name
+            # etcd ignores a file that is newer than all snapshots recorded in its log. A damaged log may have lost
+            # that record, so any file is accepted then.
+            if log.damage or snapshot.index <= log.snapshot_index:
                 tree = Store()
                 recover(tree, snapshot.data)
                 return tree, snapshot.index
@@ -87,6 +95,11 @@ def _newest_tree(place: DataDir, log: ScannedLog) -> tuple[Store, int]:
 
 
 def _apply(entry: Entry, tree: Store, cluster: Cluster) -> None:
+    """Apply an entry to the tree if it is a v2 request, or changes the members or the cluster version.
+
+    A v2 request is either the entry's whole data (`is_request`), or the field `v2` of a v3 request.
+    `apply_v3=False` keeps `cluster` from writing to a db file, which this replay does not open.
+    """
     if entry.type == EntryType.CONF_CHANGE:
         change = decode_conf_change(entry.data)
         with suppress(RequestError):  # the cluster has rejected it too
@@ -107,6 +120,7 @@ def _apply(entry: Entry, tree: Store, cluster: Cluster) -> None:
 
 
 def _apply_v2(data: bytes, tree: Store, cluster: Cluster) -> None:
+    """Apply a v2 request. One that sets a member's attributes or the cluster version is passed on to `cluster`."""
     outcome = apply_request(tree, decode_request(data), 0)
     if isinstance(outcome, MemberAttributesPut):
         _publish(cluster, outcome.member_id, decode_attributes(outcome.value))
@@ -115,5 +129,6 @@ def _apply_v2(data: bytes, tree: Store, cluster: Cluster) -> None:
 
 
 def _publish(cluster: Cluster, member_id: int, attributes: Attributes) -> None:
+    """Record a member's name and client URLs, unless the cluster does not have that member."""
     if cluster.member(member_id) is not None:
         cluster.update_attributes(member_id, attributes, apply_v3=False)

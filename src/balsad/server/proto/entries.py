@@ -18,6 +18,8 @@ from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.proto.rpc_pb2 import TxnRequest
 
 _WITHOUT_TEXT: Final = frozenset(("range", "put", "delete_range"))
+"""Requests that have no string fields, so `_replace` need not search them."""
+# Field numbers: InternalRaftRequest.txn, TxnRequest.success and .failure, RequestOp.request_txn.
 _REQUEST_TXN: Final = 6
 _SUCCESS: Final = 2
 _FAILURE: Final = 3
@@ -26,7 +28,7 @@ _FRAMES_PER_BYTE: Final = 2
 """A level of a txn takes at least four bytes, and at most eight frames of the functions that walk it."""
 
 Originals = dict[str, dict[str, str]]
-"""The invalid strings of each message, by the names of the fields, as text with surrogate escapes."""
+"""The strings that were not UTF-8, with surrogate escapes: `{"auth_user_add": {"name": TEXT}}`."""
 
 
 def decode_entry(data: bytes) -> InternalRaftRequest:
@@ -41,6 +43,8 @@ def decode_leniently(data: bytes) -> tuple[InternalRaftRequest, Originals]:
     """The slow path of `decode_entry`, which also returns the strings that it replaced. Raises: DecodeError."""
     originals: Originals = {}
     try:
+        # `split_field` returns the values of one field, and the message without it. Protobuf merges a field that
+        # occurs more than once, which joining the values does too.
         txns, rest = split_field(data, _REQUEST_TXN)
         request = InternalRaftRequest.FromString(_replace(rest, InternalRaftRequest.DESCRIPTOR, "", originals))
         if txns:
@@ -62,11 +66,11 @@ def recursion_limit_for(data: bytes) -> Iterator[None]:
 
 
 def _merge_txn(outermost: TxnRequest, encoded: bytes) -> None:
-    """Split off each level of a txn as bytes, and decode it separately."""
+    """Decode `encoded` into `outermost`, one level at a time, so that the library never sees a nested txn."""
     remaining = [(outermost, encoded)]
     while remaining:
         txn, rest = remaining.pop()
-        txn.SetInParent()
+        txn.SetInParent()  # even an empty txn must count as set
         for number, branch in ((_SUCCESS, txn.success), (_FAILURE, txn.failure)):
             operations, rest = split_field(rest, number)
             for raw in operations:
@@ -79,12 +83,17 @@ def _merge_txn(outermost: TxnRequest, encoded: bytes) -> None:
 
 
 def _replace(message: bytes, descriptor: Any, name: str, originals: Originals) -> bytes:
+    """Return an encoded message with U+FFFD for invalid text in its strings, including those of nested messages.
+
+    `descriptor` is its type. The old strings are added to `originals`, under `name`: the field that holds the message.
+    """
     pieces: list[bytes] = []
     position = 0
     while position < len(message):
         tag, after_tag = read_uvarint(message, position)
         end = skip_field(message, after_tag, tag)
         piece = message[position:end]
+        # A tag is `field number << 3 | wire type`. Strings and messages have wire type 2: a length, then the value.
         field = descriptor.fields_by_number.get(tag >> 3) if tag & 7 == 2 else None
         if field is not None and field.name not in _WITHOUT_TEXT:
             value = message[read_uvarint(message, after_tag)[1] : end]

@@ -120,12 +120,12 @@ class Archiver:
         self._clock = ClusterClock(options.clock_ms)
         self._stop = threading.Event()
         self._thread: threading.Thread | None = None
-        self._active: tuple[Outbox, Watcher] | None = None
-        self._runner = ""
+        self._active: tuple[Outbox, Watcher] | None = None  # set while it watches the cluster
+        self._runner = ""  # this archiver's name in the election, read from its lock file
         self._own_runners = {""}
         """Runners that this archiver need not wait for: itself, and the empty name of an ended turn."""
         self._endpoints: tuple[str, ...] = ()
-        self._error_id = ""
+        self._error_id = ""  # the problem that was last reported; empty while all works
         self._timeline: Timeline | None = None
         """The cluster's current timeline when the catalog was last read."""
         self._break: Break | None = None
@@ -172,7 +172,7 @@ class Archiver:
             while not self._stop.is_set():
                 try:
                     lock = self._open_lock() if lock is None else lock
-                    self.is_standby = not try_lock(lock)
+                    self.is_standby = not try_lock(lock)  # another archiver on this host has the lock
                     if self.is_standby:
                         self._stop.wait(self._timings.election_poll_s)
                         continue
@@ -181,7 +181,7 @@ class Archiver:
                     self._attempt()
                     pause_s = self._timings.retry_s
                 except _ERRORS as error:
-                    if not self._error_id:
+                    if not self._error_id:  # the first of a series of errors restarts the backoff
                         pause_s = self._timings.retry_s
                     self._report(error)
                     self._stop.wait(pause_s)
@@ -270,7 +270,7 @@ class Archiver:
         store = timelines.open_for_writing(self._archive.target, current, self._options.identities)
         turn = store.turn()
         is_contested = turn.candidate.runner != self._runner and may_serve_other_cluster(current, turn, attempt.cluster)
-        if is_contested and not self._may_compete(attempt, store, current):
+        if is_contested and not self._may_compete(attempt, store, current):  # its writer may follow another cluster
             return
         if not self._win_election(attempt, store, current):
             return
@@ -278,7 +278,7 @@ class Archiver:
         resume = timelines.segment_anchor(store, current) or timelines.backup_anchor(current)
         if current.timeline.is_restored and resume.revision == current.timeline.start_revision:
             self._new_anchor = resume  # It has no events to compare, but only that restore has this cluster ID.
-        if self._new_anchor is not None and not current.segments_end:
+        if self._new_anchor is not None and not current.segments_end:  # a new timeline has no segment yet
             resume = self._new_anchor
         newest = timelines.newest_anchor(store, current)
         timeout_s = self._timings.request_s
@@ -340,7 +340,7 @@ class Archiver:
                 # While another archiver is active, it reads these revisions from the cluster itself.
                 is_own = store.turn().runner in self._own_runners
                 outbox = Outbox(directory, store, self._options, lambda _: None)
-                # Not from a later full backup: only the segments that overlap it show whether it has their history.
+                # Continue the last segment, not a later full backup: only overlapping segments verify its history.
                 has_changed |= bool(outbox.open(stored.segments_end if is_own else DISCARD_QUEUED))
                 outbox.close()
                 outbox.send()
@@ -406,7 +406,7 @@ class Archiver:
             if not self._wait_for_takeover(attempt, Standby(store, attempt.catalog, turn, self._timings), current):
                 return False
             turn = store.turn()
-            if not turn.number and not timelines.load_catalog(self._archive).timelines:
+            if not turn.number and not timelines.load_catalog(self._archive).timelines:  # no election, and no data
                 raise Problem("target-emptied", url=store.target.url)  # An election would make a mount point look used.
         if self._has_replaced_key(turn):
             self._needs_backup.set()
@@ -432,7 +432,7 @@ class Archiver:
         while not self._stop.wait(self._timings.election_poll_s):
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
             is_same_cluster = f"{header.cluster_id:x}" == current.timeline.cluster_id
-            verdict = standby.poll(header.revision if is_same_cluster else -1)
+            verdict = standby.poll(header.revision if is_same_cluster else -1)  # -1: the revisions are not comparable
             if verdict is not StandbyDecision.WAIT:
                 return verdict is StandbyDecision.TAKE_OVER
             if standby.is_due and self._may_replace(standby.turn):
@@ -491,7 +491,7 @@ class Archiver:
                 with suppress(Problem, ReplacedError):  # Without it, the last idle period is refused.
                     store.put_record(last)
             self.stored, self.has_queued_segments = outbox.stored, outbox.queued_bytes > 0
-        if is_replaced.is_set():
+        if is_replaced.is_set():  # another archiver has taken over
             self._emit(events.Replaced())
             return None
         outbox.finish()

@@ -4,6 +4,10 @@
 
 Without B, its revisions come from A and the segments up to B. If no segments lead there, C replaces it. Damage that a
 read finds is recorded, so the next run keeps other backups.
+
+A *timeline* is one unbroken history of the cluster, and a *branch* is a group of timelines that continue one another.
+A timeline's `backups` and its `bases` (the backups that a restore can start from) are ordered newest first. `trusted`
+has the names of the backups that need not be read, because they were just taken or have been read in this run.
 """
 
 from __future__ import annotations
@@ -31,22 +35,28 @@ def remove_expired_backups(
     identities: Sequence[Any],
     just_taken: str = "",
 ) -> tuple[list[Backup], dict[str, Problem]]:
-    """Returns the removed backups, and those that replace no others because they cannot be read. Raises Problem."""
+    """Remove the `expired` backups of each branch whose replacements can all be read. Raises Problem.
+
+    Returns the removed backups, and by name the problem of each replacement that cannot be read.
+    """
     removed: list[Backup] = []
     unreadable: dict[str, Problem] = {}
-    names, trusted = {backup.name for backup in expired}, {just_taken}
+    expired_names, trusted = {backup.name for backup in expired}, {just_taken}
     if expired:
         archive.target.delete([f"{expired[0].name}/test"])  # A target that refuses deletes fails before any download.
     successor = None
     for branch in reversed(history.branches()):
         backups = [backup for stored in reversed(branch) for backup in stored.backups]
-        # A branch that expires as a whole is replaced by a later one.
-        successor = next((backup for backup in backups if backup.is_usable and backup.name not in names), successor)
-        if not (replaced := [backup for backup in backups if backup.name in names]):
+        # `successor` is the newest usable backup that is kept. If the whole branch expires, it stays that of a later
+        # branch, which this loop has visited before.
+        successor = next(
+            (backup for backup in backups if backup.is_usable and backup.name not in expired_names), successor
+        )
+        if not (replaced := [backup for backup in backups if backup.name in expired_names]):
             continue
         problems = _check_backups(archive, [successor] if successor else [], trusted)
         for stored in branch:
-            problems = problems or _check_replacements(archive, stored, names, identities, trusted)
+            problems = problems or _check_replacements(archive, stored, expired_names, identities, trusted)
         unreadable |= problems
         if not problems:
             remove_backups(archive, replaced)
@@ -55,16 +65,22 @@ def remove_expired_backups(
 
 
 def _replacements(stored: StoredTimeline, expired: Collection[str]) -> tuple[dict[str, set[Segment]], set[str]]:
-    """The backups that take the place of the expired ones: earlier ones with their segments, and later ones."""
+    """Find the kept backups that take the place of a timeline's expired ones.
+
+    Returns the names of earlier backups, each with the segments that lead from it to an expired one. Also returns the
+    names of the next later backups, for the expired ones that no earlier backup replaces in full.
+    """
     kept = [base for base in stored.bases if base.name not in expired]
     needed: dict[str, set[Segment]] = {}
     successors: set[str] = set()
     for base in (base for base in stored.bases if base.name in expired):
         earlier = [other for other in kept if other.position < base.position]
         later = [other for other in kept if other.position > base.position]
+        # `reach` finds an earlier backup, and the segments that lead from it as near to this revision as possible.
         chain = reach(earlier, stored.usable_segments, base.revision)
         if chain is not None and chain.revision == base.revision:
             needed.setdefault(chain.base.name, set()).update(chain.segments)
+            # Segments have no users or roles. If those have changed in between, a later backup is needed too.
             if chain.base.auth == base.auth:
                 continue
         if later:
@@ -80,12 +96,14 @@ def _check_replacements(
     problems = _check_backups(archive, [backup for backup in stored.backups if backup.name in needed], trusted)
     later = [backup for backup in stored.backups if backup.name in successors and backup.name not in needed]
     for name, problem in _check_backups(archive, later, trusted).items():
-        # A lifecycle rule archives by age, so the older backup is no better. The newest one has been read.
+        # A backup that the object store has moved to cold storage is no obstacle: that happens by age, so the expired
+        # one is no more readable. The caller has read the newest one.
         if not isinstance(problem, TargetArchived):
             problems[name] = problem
     for name in (name for name in needed if needed[name]):
         from balsad.balsadm.backup.verification.chains import check_segments  # It imports the server's storage.
 
+        # Check a view of the timeline that has only the needed segments. `int` discards the progress.
         chain = replace(stored, segments=tuple(sorted(needed[name])), damaged_segments=())
         with suppress(SegmentEncryptedError):  # Only the secret key can check a segment.
             for problem_id, facts in check_segments(archive, chain, identities, int)[0]:
@@ -104,11 +122,13 @@ def check_before_segments_expire(
     for stored in history.timelines:
         if expired_segments(history, stored, before_ms):
             usable = [backup for backup in stored.backups if backup.is_usable]
+            # These are the newest backup, and the newest one from before the window, which begins at `before_ms`.
             needed += usable[:1] + [backup for backup in usable if backup.manifest.time_ms <= before_ms][:1]
     return _check_backups(archive, needed, trusted)
 
 
 def _check_backups(archive: Archive, backups: Sequence[Backup], trusted: set[str]) -> dict[str, Problem]:
+    """Read the parts of each backup that is not in `trusted`, and add it if intact. Returns the problems by name."""
     problems: dict[str, Problem] = {}
     for backup in backups:
         if backup.name in trusted or backup.name in problems:

@@ -1,4 +1,8 @@
-"""Verification of a stored backup: it is fetched, restored and opened again."""
+"""Verification of a stored backup: it is fetched, restored and opened again.
+
+The result of each restore test is stored beside the backup as a *verdict* file. `backup.verdicts` has their names,
+oldest first. `Failures` is a list of findings, each as its ID and its facts. `identities` are the keys that decrypt.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +52,7 @@ def run_restore_test(
 ) -> tuple[RestoreTestResult, Failures]:
     """Restore a backup in `scratch`, compare it with what it was when it was made, and store the result.
 
+    `expect` has the least number of keys for some prefixes.
     With `on_read_only`, a target that does not accept the result is no error.
     Raises Problem, for a part that is missing, altered or not for this key.
     """
@@ -56,18 +61,21 @@ def run_restore_test(
     with stage("restore.progress", manifest.file.size) as advance:
         fetch(archive, backup, identities, path, advance)
     if manifest.v2 is not None:
-        archive.read_v2(backup, identities)
+        archive.read_v2(backup, identities)  # only checks that the file with the v2 keys is intact
     recorded = verified_hash(archive, backup)
     with closing(RestoreTest()) as restore_test:
         verdict = restore_test.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)
     failures: Failures = []
+    # Only a proven difference counts. The manifest may have no count, and `equals` returns None if the two hashes
+    # were taken at different compactions.
     has_other_count = manifest.keys not in (None, verdict.keys)
     has_other_hash = recorded is not None and verdict.equals(recorded) is False
     if has_other_count or has_other_hash:
         failures.append(("backup-changed", {"name": backup.name}))
     # A restore test cannot show that the member was not corrupt, so it does not overrule that finding.
     failures += [failure for failure in _recorded_failures(archive, backup) if failure[0] in SOURCE_FAULTS]
-    if manifest.source_fault and not failures:  # The verdict with the details is lost.
+    # The manifest records such a finding too, in case the verdict file with its details is lost.
+    if manifest.source_fault and not failures:
         failures.append(("backup-verification-failed", {"name": backup.name}))
     try:
         record_verdict(archive, backup.name, verdict, None, "read back", now, failures)
@@ -79,6 +87,7 @@ def run_restore_test(
 
 
 def _recorded_failures(archive: Archive, backup: Backup) -> Failures:
+    """Return the failures in the newest verdict of a failed backup; none if that file cannot be read."""
     if backup.state != "failed" or not backup.verdicts:
         return []
     try:
@@ -89,7 +98,7 @@ def _recorded_failures(archive: Archive, backup: Backup) -> Failures:
 
 
 def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
-    """The hash that a backup was verified with, and how far its copy was compacted then."""
+    """The hash and compaction revision in the backup's first successful verdict; None without a readable one."""
     verifications = [file for file in backup.verdicts if file.startswith(VERIFIED_PREFIX)]
     if not verifications:
         return None
@@ -109,7 +118,10 @@ def record_verdict(
     at: datetime,
     failures: Failures,
 ) -> None:
-    """Store the result of a restore test. Prefixes with fewer keys than expected are added to `failures`."""
+    """Store the result of a restore test. Prefixes with fewer keys than expected are added to `failures`.
+
+    `live` is the hash of a running member, if the backup was compared with one. `how` names the kind of test.
+    """
     for prefix, (count, wanted) in verdict.missing.items():
         failures.append(("keys-missing", {"prefix": prefix, "count": count, "wanted": wanted}))
     compared = None

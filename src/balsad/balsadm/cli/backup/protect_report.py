@@ -14,38 +14,50 @@ from balsad.balsadm.texts import Note
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProtectedTarget:
+    """One place in which the backups are stored."""
+
     url: str
     keep: Mapping[str, object]
     """The retention rules in the cluster file."""
     test: Note
     """Which backup was tested, and how."""
     keeps_all: bool = False
+    """Whether it has no retention rule, so that its backups never expire."""
     is_directory: bool = False
+    """Whether it is a directory, and not a remote store."""
     is_standby: bool = False
+    """Whether another host writes to it, while this host's guard is on standby."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Protection:
+    """What `protect` has set up for the cluster `name`."""
+
     name: str
     cluster_file: str
     sheet: str
+    """The path of the recovery sheet, which the operator is told to keep."""
     every: str
+    """The interval between full backups. `time` is their time of day."""
     time: str
     targets: Sequence[ProtectedTarget]
     is_encrypted: bool = False
     key_file: str = ""
+    """The file with the key that decrypts the backups; empty if this host has none."""
     lacks_v2: bool = False
     """Whether a backup lacks the cluster's keys of the v2 API."""
     has_channels: bool = False
+    """Whether a notification channel for alerts is configured."""
     partners: Sequence[str] = ()
     """The other hosts with a working guard."""
     second_guard: str = ""
-    """The command that installs one; empty if the cluster has no other host."""
+    """The command that installs a guard on another host; empty if the cluster has no other host."""
     findings: Sequence[Finding] = ()
     """About earlier keys, other guards and other jobs."""
 
 
 def protection_report(protection: Protection) -> Report:
+    """Build the report: a headline, a table of the targets, the files to keep, and what is still unprotected."""
     facts = {"name": protection.name, "every": protection.every, "time": protection.time}
     headline = Headline(Note("protect.done", facts), Color.GOOD)
     if protection.lacks_v2:
@@ -64,10 +76,12 @@ def protection_report(protection: Protection) -> Report:
 
 
 def _retention(keep: Mapping[str, object]) -> str:
+    """Format the retention rules as `RULE=VALUE,...`. The rule `changes` is shown with its default if it is unset."""
     return ",".join(f"{rule}={value}" for rule, value in {"changes": "7d", **keep}.items())
 
 
 def unprotected(protection: Protection) -> Iterator[Finding]:
+    """Yield a finding for each weakness that remains, usually with the command that fixes it."""
     targets, file = protection.targets, {"path": protection.cluster_file}
     if protection.lacks_v2:
         yield Finding(id="v2-keys", severity="error", remedy=balsadm("backup run"))
@@ -87,5 +101,5 @@ def unprotected(protection: Protection) -> Iterator[Finding]:
     if standby := [target.url for target in targets if target.is_standby]:
         yield Finding(id="protect-standby", severity="info", remedy="", facts={"url": ", ".join(standby)})
     elif protection.second_guard and not protection.partners:
-        # It is no remedy, which would get this host's flags.
+        # The command is for another host. It is passed as a fact, because a remedy would get this host's flags.
         yield Finding(id="protect-one-guard", severity="info", remedy="", facts={"command": protection.second_guard})

@@ -1,4 +1,13 @@
-"""`balsadm backup verify`."""
+"""`balsadm backup verify`: reads stored backups, and reports damage.
+
+A full backup is stored in *parts*. It belongs to a *timeline*, one unbroken history of the cluster, whose later changes
+are stored in *segments*. In the JSON result and in text IDs, a restore test is called a *drill*.
+
+    BACKUP, by default `latest`    checks its parts and its timeline's segments
+    --restore-test, --read-all     also restores it
+    --changes                      runs `verify_changes` instead
+    --all                          reads all files of the cluster, in each target
+"""
 
 from __future__ import annotations
 
@@ -38,6 +47,7 @@ def verify(context: Context) -> None:
     if name in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
     # The name may select a snapshot that another tool has stored. `latest` does so only if there is no backup.
+    # `holder_of` returns the context of the first target that has the backup.
     try:
         snapshot = "" if name == "latest" else selected_snapshot(context, name)
         if not snapshot:
@@ -53,7 +63,7 @@ def _verify_backup(context: Context, name: str) -> None:
     """Check one backup and its timeline's segments. For `latest`, also check that a restore would succeed."""
     archive = context.backups.recent_archive(accepts_summary=False)
     history, backup = find_backup(context.backups, archive, name)
-    stored = history.timeline_of(backup.name)
+    stored = history.timeline_of(backup.name)  # the timeline with its files
     assert stored is not None
     if context.flags.on("changes"):
         context.reject_flags("restore-test", "read-all", because="--changes")
@@ -79,11 +89,12 @@ def _verify_backup(context: Context, name: str) -> None:
         if is_restore_test or history.damaged_files:  # The verdict or a repair may have changed the catalog.
             history, _ = find_backup(context.backups, archive, name)
         verify_latest(context, archive, history, backup)
-        if not context.output.code:
+        if not context.output.code:  # no error has been reported so far
             _report_lost_backups(context, history, backup)
 
 
 def _restore_test(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
+    """Restore a backup in a temporary directory, and report the result. A read-only target only causes a warning."""
     expect = context.backups.table.get("expect", {})
     read_all, now = context.flags.on("read-all"), datetime.now(UTC)
     warn = partial(context.output.find, "verification-not-stored", about=backup.name, url=archive.target.url)
@@ -98,9 +109,10 @@ def _restore_test(context: Context, archive: Archive, backup: Backup, identities
 
 
 def _report_lost_backups(context: Context, history: ClusterHistory, verified: Backup) -> None:
-    """A newer backup with a damaged or missing manifest is the one that `latest` should have meant."""
+    """Report backups newer than `verified` whose manifest is damaged or missing: `latest` has skipped them."""
     timelines = [history.find(context.flag("timeline"))] if context.flag("timeline") else history.timelines
     lost = [entry.name for stored in timelines for entry in stored.lost_backups]
+    # Names are timestamps, so they compare by age. `unassigned_manifests` belong to no known timeline.
     for name in (name for name in (*history.unassigned_manifests, *lost) if name > verified.name):
         context.output.find("manifest-altered", severity="error", about=name, remedy=balsadm("backup run"))
 
@@ -110,7 +122,7 @@ def _verify_all(context: Context) -> None:
     from balsad.balsadm.backup.verification.full_check import check_history
 
     output, settings = context.output, context.backups
-    if settings.copy_url:
+    if settings.copy_url:  # the cluster has two targets
         require_response(settings)
     archive = Archive(settings.target(), EVERYTHING)
     history = load_history(settings, archive)
@@ -119,6 +131,7 @@ def _verify_all(context: Context) -> None:
     segments = [segment for stored in history.timelines for segment in stored.listed_segments]
     size = sum(backup.manifest.file.size for backup in history.backups) + sum(segment.size for segment in segments)
     with output.progress("restore.progress", size) as meter:
+        # `unread` are the segments that none of this machine's keys can decrypt.
         failures, unread = check_history(archive, history, settings.identities(), meter.advance)
     output.find_errors(failures)
     if unread:
@@ -127,9 +140,12 @@ def _verify_all(context: Context) -> None:
     parts = sum(len(backup.manifest.parts) for backup in history.backups)
     output.result.update(target=archive.target.url, drilled=False, parts=parts)
     output.say("backup.checked-all", backups=len(history.backups), segments=len(segments) - len(unread))
+    # Load the catalog again, because the check has recorded the damage. Then assess it without the unread segments.
     history, skipped = load_history(settings, archive), set(unread)
     timelines = tuple(stored.without((), skipped.intersection(stored.segments)) for stored in history.timelines)
     health = assess(replace(history, timelines=timelines), 0, time.time(), keys=settings.readable_keys())
+    # Report why `latest` cannot be restored. Unread segments and a cluster that has lost its data are not reported as
+    # that cause, because neither is damage to the stored files.
     refusal = health.latest_refusal
     if refusal is not None and not unread and not isinstance(refusal, EmptiedClusterError):
         output.find_errors([(refusal.id, refusal.facts)])

@@ -1,4 +1,8 @@
-"""The state of a cluster and its findings as a report, for `doctor`, `status` and `recover`. Pure functions."""
+"""The state of a cluster and its findings as a report, for `doctor`, `status` and `recover`. Pure functions.
+
+The *headline* is the report's first sentence. A *situation* is the survey's diagnosis of the whole cluster. A finding
+that the situation's repair would fix has that situation among its `facts`, and is called a *fault* here.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +40,13 @@ _MAY_ACCEPT_WRITES: Final = (
     ClusterState.UNKNOWN,
 )
 _SAID_BY_HEADLINE: Final = ("no-leader", "needs-operator")
+"""The IDs of findings that would only repeat the headline."""
 
 
 def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> Headline:
     """The verdict on the members, in one sentence."""
     health = cluster_health(members)
+    # The survey's state takes precedence: it may be worse than the probes alone show, as when members are missing.
     state = facts.state or health.state
     if state is ClusterState.NO_QUORUM and _may_serve_unseen(Case(facts, Answers())):
         state = ClusterState.UNKNOWN
@@ -52,10 +58,12 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
         "leader": cluster_status(members).leader or "-",
         "alarms": ", ".join(sorted({alarm for _, alarm in health.alarms})),
     }
+    # These members are at their limit of open files. They refuse new clients, even if they respond to balsadm.
     full = [member.name for member in facts.members if member.host.lacks_descriptors]
     if full and state in _MAY_ACCEPT_WRITES:
         return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
     # Healthy members prove nothing if the cluster has lost revisions, or a server outside it expects to be a member.
+    # Those are `setback` and `silent_callers`.
     has_all_voters = health.state in (ClusterState.HEALTHY, ClusterState.SINGLE)
     if has_all_voters and (facts.setback or facts.silent_callers):
         return Headline(Note("recover.serves.went-back" if facts.setback else "recover.serves", fields), Color.WARNING)
@@ -68,12 +76,17 @@ def _may_serve_unseen(case: Case) -> bool:
     A firewall may reject only this machine. Or the data of a restore has reached only the member that was asked.
     """
     silent = [member for member in case.facts.voters if member.host.is_running and not member.responds]
+    # OUTDATED data belongs to another cluster or to a removed member. NOT_LISTENING members run, but do not respond.
     with_other_data = sum(member.host.data is DataState.OUTDATED for member in silent)
     return case.have_quorum(Condition.NOT_LISTENING) or with_other_data >= case.quorum
 
 
 def fault_headline(texts: Texts, state: Headline, situation_id: str) -> Headline:
-    """The first line about a cluster that has a fault. Members that all respond do not make it healthy."""
+    """Return the headline of a cluster that has a fault, given the headline `state` about its members.
+
+    An error stays as it is. Otherwise the situation's own sentence is used, if it has one. Failing that, a healthy
+    headline becomes a general warning, because members that all respond do not make the cluster healthy.
+    """
     text_id, name = f"recover.serves.{situation_id}", state.note.facts["name"]
     if text_id in texts and state.color is not Color.ERROR:
         return Headline(Note(text_id, {"name": name}), Color.WARNING)
@@ -89,7 +102,7 @@ def without_headline_findings(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def without_findings_of_copies(findings: Iterable[Finding], copies: Sequence[DataCopy]) -> list[Finding]:
-    """Without the finding that the description of these copies would repeat."""
+    """Leave out the finding `data-elsewhere` if a copy's keys were compared: its description says the same."""
     are_counted = any(copy.comparison is not None for copy in copies)
     return [finding for finding in findings if not (are_counted and finding.id == "data-elsewhere")]
 
@@ -111,6 +124,7 @@ def with_exit_lines(faults: Sequence[Item], facts: Facts, findings: Iterable[Fin
     from balsad.balsadm.survey.logs.member_log import describe_deaths
 
     known = quoted_lines(findings)
+    # For these members, the findings already name a cause.
     confirming = {member.name for member in facts.members if member.host.has_failed_to_join or member.host.obstacle}
     before = describe_deaths([item for item in facts.diagnoses if item.member not in confirming], known=known)
     after = describe_deaths([item for item in facts.diagnoses if item.member in confirming], known=known)
@@ -118,7 +132,11 @@ def with_exit_lines(faults: Sequence[Item], facts: Facts, findings: Iterable[Fin
 
 
 def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[DataCopy] = ()) -> Report:
-    """List the faults that have a common way out, which follows once. Any other finding stays with its remedy."""
+    """Sort the findings into the parts of a report.
+
+    Faults are listed together, and their situation's commands become next steps. Any other finding is its own step with
+    its remedy, or is only listed if it has none. `copies` are those that the caller describes separately.
+    """
     faults: list[Finding] = []
     without_remedy: list[Item] = []
     steps: list[NextStep | Finding] = []
@@ -145,7 +163,7 @@ def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[
 
 def redundancy_steps(facts: Facts) -> list[NextStep]:
     """Two voters are less available than one. It is no finding, because a cluster may be that small on purpose."""
-    if facts.waiting_names or facts.retired_here is not None:  # a finding names the third
+    if facts.waiting_names or facts.retired_here is not None:  # a finding already names the stopped third member
         return []
     if len(facts.members) == len(facts.voters) == 2 and all(member.is_alive for member in facts.members):
         return [NextStep.of("doctor.two-voters", AddOnHost("NAME", "HOST").line, can_wait=True)]

@@ -1,4 +1,9 @@
-"""`balsadm restore COPY --merge`: add the keys that only a copy has to the running cluster."""
+"""`balsadm restore COPY --merge`: add the keys that only a copy has to the running cluster.
+
+A *copy* is a db file or a data directory whose history has branched off from the cluster's. `Merge` compares the two:
+`comparison.theirs` is what only the copy has, and `comparison.common` is their last common revision. `OldKeys` then
+checks the selected keys and writes them. To *settle* a copy is to record that it needs no further decision.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +48,17 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
         checked = context.session.call(verified(copy))
         if prefix and not context.session.call(copy.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix))
+        # If the copy shares no history with the cluster, the refusal advises this command instead.
         way_out = source_of_restore(context).restore_prefix(prefix).with_arguments("--dry-run")
         merge = Merge(context.session, checked, source.name, prefix, way_out)
         keys = plan_old_keys(context, merge)
         _show(context, merge, keys, source.name)
+        # Keys of the v2 API are not merged, so a data directory's are only listed.
         if (data_dir := data_dir_of(source.path)) and (v2_keys := sorted(read_v2(data_dir).key_set().entries)):
             output.show(Report(cost=[Note("merge.list-v2", {"keys": describe_keys(v2_keys)})]))
+        # Settle only if the whole copy is merged: no --prefix limits it, and no key is left out because it has
+        # another lease holder now (`held`).
+        # A copy that `is_contained` has no write that the cluster lacks, so there is nothing to settle.
         settles = not prefix and not keys.leases.held and not merge.comparison.theirs.is_contained
         steps = [context.text("merge.step-put", count=keys.count)] if keys.count else []
         if settles:
@@ -58,11 +68,13 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
             return
         context.confirm(steps)
         _write(context, keys, source.name)
+    # `has_gaps` means that a key was not written as planned, so the copy may still be needed.
     if settles and not keys.outcome.has_gaps:
         settle_merged(context, source.path, merge.copy_keys)
 
 
 def _write(context: Context, keys: OldKeys, name: str) -> None:
+    """Write the keys and report the result, also if the writing fails halfway."""
     with showing_result(context, keys, lambda count: Note("merge.done", {"count": count, "name": name})):
         try:
             context.session.call(keys.write())
@@ -72,7 +84,10 @@ def _write(context: Context, keys: OldKeys, name: str) -> None:
 
 
 def _show(context: Context, merge: Merge, keys: OldKeys, name: str) -> None:
+    """Print the plan and its checks, and put the same into the JSON result."""
     output, copy, source = context.output, merge.comparison.theirs, source_of_restore(context)
+    # Leave out what will not be written: Kubernetes objects that lack their owner or claim (`stranded`), those whose
+    # replacement would lose a claim or volume (`claim_owners`), and keys that have another lease holder now (`held`).
     plan = merge.plan.without({*keys.objects.stranded, *keys.objects.claim_owners, *keys.leases.held})
     output.say_detail("merge.common", name=name, revision=merge.comparison.common)
     show_with_commands(context, merge_report(merge.layout, plan, source))
@@ -91,12 +106,13 @@ def _show(context: Context, merge: Merge, keys: OldKeys, name: str) -> None:
         "leased": plan.leased,
         **_show_accounts(context, copy),
     }
+    # If the cluster may be a later state of the copy, it may lack these keys because clients have deleted them.
     if plan.missing and copy.may_be_earlier_state:
         show_findings(context, [Finding(id="merge-maybe-deleted", remedy="", facts={"count": len(plan.missing)})])
 
 
 def _show_accounts(context: Context, copy: Side) -> dict[str, list[str]]:
-    """Returns the fields of the JSON result, which are absent if they are unknown."""
+    """List the users and roles that only the copy has. Returns them as JSON fields; none if they are unknown."""
     if copy.users is None or copy.roles is None:
         context.output.show(Report(cost=[Note("merge.accounts-unknown", {})]))
         return {}

@@ -1,4 +1,11 @@
-"""`balsadm guard` and its subcommands."""
+"""`balsadm guard` and its subcommands: `status`, `test`, `install`, `pause` and `resume`.
+
+The guard checks the cluster, sends *alerts* to notification *channels*, and may run *actions*, which are automatic
+repairs. Its state files (guard/state.py) are on this machine. The *action log*, also called `journal`, is shared by all
+guards: `open` is the action in progress, and `maintenance` the window that a running operation has announced.
+
+Stored and JSON names are older: `troubles` are alerts, `ways` are channels, and `looked` is the time of the last check.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +29,7 @@ _ENTRIES_SHOWN: Final = 20
 
 
 def run(context: Context) -> None:
+    """Run the guard until a signal ends it, or only show what it would do."""
     if context.flags.on("dry-run"):
         _dry_run(context)
         return
@@ -31,6 +39,7 @@ def run(context: Context) -> None:
 
 
 def _dry_run(context: Context) -> None:
+    """Run one check, and print the alerts that a guard would send and the actions that it would begin."""
     from balsad.balsadm.guard.actions import preview
     from balsad.balsadm.guard.checks import finding_keys, run_check
 
@@ -45,16 +54,17 @@ def _dry_run(context: Context) -> None:
     if not settings.policy.actions:
         output.say("guard.changes-nothing")
     elif (decisions := preview(context, settings.policy, finding_keys(result))) is None:
-        output.say("guard.silence")
+        output.say("guard.silence")  # no member responds
     else:
         _print_decisions(context, decisions)
 
 
 def status(context: Context) -> None:
+    """Print whether a guard runs on this machine, its channels, alerts and decisions, and the action log."""
     output, name = context.output, context.session.connection.title
     path = state.path_of(AlertState, name)
     stored, is_running = state.read(AlertState, path), state.is_locked(path)
-    # The state also has problems that are gone but not yet resolved.
+    # Show only the alerts that the last check has seen. The file also has those that are gone but not yet resolved.
     alerts = [alert for alert in stored.troubles if alert.seen >= stored.looked]
     output.result.update(running=is_running, troubles=[_alert_fields(alert) for alert in alerts])
     if stored.looked:
@@ -92,7 +102,7 @@ def test(context: Context) -> None:
         raise Problem("guard-no-way", code=USAGE, name=connection.title)
     alert = Alert(id="test", text=context.text("guard.test"), remedy=context.session.for_any_machine(balsadm("doctor")))
     for name, channel in settings.channels.items():
-        with context.reporting():
+        with context.reporting():  # reports a failure, and continues with the next channel
             for is_resolved in (False, True):
                 channels.send(channel, messages.message_of(context, Notification(alert, name, is_resolved)), name)
             output.say("guard.sent", name=name)
@@ -104,6 +114,7 @@ def test(context: Context) -> None:
 
 
 def install(context: Context) -> None:
+    """Install the guard as a service, or remove it with --remove."""
     from balsad.balsadm.backup.schedule.job import Job, JobKind
     from balsad.balsadm.cli.backup.schedule import named_cluster, set_up
 
@@ -114,6 +125,7 @@ def install(context: Context) -> None:
 
 
 def pause(context: Context) -> None:
+    """Suspend automatic repairs for the given duration. An action that has already begun is only reported."""
     until = time.time() + parse_duration(context.args[0])
     journal = maintenance.pause(open_action_log(context), until)
     context.output.result["until"] = format_local_time(until)
@@ -124,6 +136,7 @@ def pause(context: Context) -> None:
 
 
 def resume(context: Context) -> None:
+    """End a pause. It asks first if that also abandons an unfinished action or a maintenance window."""
     texts, name, log = context.text, context.session.connection.title, open_action_log(context)
     journal, steps = log.read(), []
     if (running := journal.open) is not None:
@@ -145,6 +158,11 @@ def _print_channels(context: Context, settings: GuardSettings) -> None:
 
 
 def _print_decisions(context: Context, decisions: Iterable[Decision]) -> None:
+    """Print the verdict on each action, and put the same into the JSON result.
+
+    `need` is why an action is needed, and `wait` is why it does not begin. Its phase is `rests` if it is not needed,
+    `waits` if it is needed but held up, and `acts` if it is due.
+    """
     texts, output = context.text, context.output
     rows: list[dict[str, str]] = []
     for decision in decisions:
@@ -163,6 +181,7 @@ def _print_decisions(context: Context, decisions: Iterable[Decision]) -> None:
 
 
 def _print_action_log(context: Context) -> None:
+    """Print the newest entries of the action log. If it cannot be read, that is only noted."""
     try:
         entries = recent_entries(context, _ENTRIES_SHOWN)
     except Problem as problem:

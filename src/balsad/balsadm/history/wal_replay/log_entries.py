@@ -1,4 +1,8 @@
-"""Raft log entries as salvage needs them: which change the store, which keys they name, and how to replay them."""
+"""Raft log entries as salvage needs them: which change the store, which keys they name, and how to replay them.
+
+To *salvage* is to recover the keys of a damaged data directory, by replaying the intact entries of its log. The *store*
+here is what clients change through the v3 API: keys, leases, users and alarms.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ from balsad.server.v2store.requests import is_request as is_v2_request
 _NOT_OF_STORE: Final = frozenset(
     {"header", "ID", "v2", "authenticate", "cluster_version_set", "cluster_member_attr_set", "downgrade_info_set"}
 )
+"""The fields of an InternalRaftRequest that are no operation on the store."""
 _BATCH_BYTES: Final = 4 << 20
 
 
@@ -47,6 +52,7 @@ def operation_of(request: InternalRaftRequest) -> str:
 
 def written_keys(request: InternalRaftRequest) -> list[bytes]:
     """The keys that a request may put or delete; of a range, its start."""
+    # Protobuf returns an empty key for each operation that the request does not have. Those are filtered out.
     keys = [request.put.key, request.delete_range.key, *_txn_keys(request.txn)]
     return list(dict.fromkeys(filter(None, keys)))
 
@@ -64,12 +70,14 @@ def possible_puts(txn: TxnRequest) -> list[PutRequest]:
 
 
 def _txn_keys(txn: TxnRequest) -> Iterator[bytes]:
+    """Yield the key of each put and delete in a txn, and empty keys for the operations of another kind."""
     for operation in _operations(txn):
         yield operation.request_put.key
         yield operation.request_delete_range.key
 
 
 def _operations(txn: TxnRequest) -> Iterator[RequestOp]:
+    """Yield the operations of both branches in order, each nested txn followed by its own. It uses no recursion."""
     remaining = [*txn.success, *txn.failure][::-1]
     while remaining:
         operation = remaining.pop()
@@ -90,7 +98,10 @@ def export_entries(entries: Iterable[Entry], path: str) -> None:
 
 
 def member_rows(entries: Iterable[Entry]) -> dict[bytes, bytes]:
-    """The bucket `members` as the membership changes among the entries leave it. Raises ValueError."""
+    """Replay the membership changes, and return the rows of the db's bucket `members`. Raises ValueError.
+
+    Each row has a member's ID in hex, and its JSON.
+    """
     members: dict[int, dict[str, object]] = {}
     for entry in entries:
         if entry.type != EntryType.CONF_CHANGE:
@@ -99,6 +110,7 @@ def member_rows(entries: Iterable[Entry]) -> dict[bytes, bytes]:
         if change.type == ConfChangeType.REMOVE_NODE:
             members.pop(change.node_id, None)
             continue
+        # `context` has the member as JSON. A promotion is logged as an addition with `isPromote`.
         fields = json.loads(change.context or b"{}")
         if fields.get("isPromote"):
             members.get(change.node_id, {}).pop("isLearner", None)
@@ -110,6 +122,7 @@ def member_rows(entries: Iterable[Entry]) -> dict[bytes, bytes]:
 def append_entries(wal_dir: str, entries: Iterable[Entry]) -> None:
     """Append the store's entries to the log of a freshly restored member, renumbered and committed."""
     disk = UnsyncedDisk()
+    # The log of a restored member ends at its last snapshot, so the new entries are numbered from there.
     start = valid_snapshot_entries(disk, wal_dir)[-1]
     wal, replay = Wal.open_and_read(disk, wal_dir, WalSnapshot(start.index, start.term), WalOptions(sync=NO_SYNC))
     term, vote, index = replay.hard_state.term, replay.hard_state.vote, start.index
@@ -120,6 +133,7 @@ def append_entries(wal_dir: str, entries: Iterable[Entry]) -> None:
             if store_request(entry) is None:
                 continue
             index += 1
+            # Each batch is saved with a HardState whose commit index is its last entry, so the member applies it.
             batch.append(Entry(EntryType.NORMAL, term, index, entry.data))
             batch_bytes += len(entry.data)
             if batch_bytes > _BATCH_BYTES:

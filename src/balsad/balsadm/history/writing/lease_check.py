@@ -1,5 +1,13 @@
 """Applies the rule for keys with leases (lease_rule.py) to old keys that are about to be written to a cluster.
 
+In a `Difference`, `old` is the key as it is to be written back, and `new` is the key as the cluster has it now. A key's
+*holder* is its lease together with its create revision. `LeaseCheck` sorts the keys with leases like this:
+
+    another holder has the key now                          left out, in `held`
+    it may be a released lock, and its old lease lives      left out, in `run_out`
+    it goes back to a holder that has lost it               permitted, in `returning`
+    any other                                               permitted
+
 All coroutines raise RequestError.
 """
 
@@ -22,10 +30,11 @@ class LiveLeases:
 
     def __init__(self, client: Client) -> None:
         self.ttls: dict[int, int] = {}
-        """The time that each living one was granted for."""
+        """By ID, the granted TTL in seconds of each lease that was asked for and exists."""
         self._client = client
         self._asked: set[int] = set()
         self._listed: frozenset[int] | None = None
+        """The IDs of all leases, read once to save requests for those that are gone; None if that is not permitted."""
 
     async def read(self, leases: Iterable[int]) -> None:
         """Add those that live to `ttls`. A user who may not list leases may still ask for each."""
@@ -89,6 +98,7 @@ class LeaseCheck:
                 yield change
 
     async def _read_leases(self, changes: Sequence[Difference]) -> None:
+        """Fill `live`. A key's present lease exists, so only the old leases of keys that lost their holder are read."""
         if self._strips_leases:
             return
         self.live.update(present.lease for change in changes if (present := holder_of(change.new)))
@@ -97,7 +107,11 @@ class LeaseCheck:
         self.live.update(self._leases.ttls)
 
     async def _mistakes_among(self, changes: Sequence[Difference]) -> Set[bytes]:
-        """The history is searched only for the keys whose verdict depends on it."""
+        """Return the keys that were deleted by mistake, together with the keys of other leases.
+
+        The history is searched only for those whose verdict depends on it: absent keys whose old lease still exists,
+        and which would otherwise be left out.
+        """
         doubtful = {}
         for change in changes:
             old = holder_of(change.old)
@@ -106,6 +120,7 @@ class LeaseCheck:
         return await self._find_mistakes(doubtful) if doubtful else set()
 
     def _judge(self, change: Difference, is_deleted_by_mistake: bool = False) -> LeaseVerdict:
+        """Apply the rule of lease_rule.py to one key."""
         old, present = holder_of(change.old), holder_of(change.new)
         ttl_s = self._leases.ttls.get(old.lease) if old else None
         return judge_lease(
@@ -113,8 +128,13 @@ class LeaseCheck:
         )
 
     def _permits(self, change: Difference, verdict: LeaseVerdict) -> bool:
-        """Record the verdict. A key whose lease is gone cannot get it back, which `plan_rollback` reports."""
+        """Return whether a key may be written back, and add it to the sets for its verdict.
+
+        A key whose old lease is gone is permitted here, unless it has another holder. It cannot get that lease back,
+        which `plan_rollback` reports.
+        """
         old, present = holder_of(change.old), holder_of(change.new)
+        # The old lease still exists, so its process may believe that it has this key, although it does not.
         is_renewed = old is not None and old.lease in self.live and (present is None or present.lease != old.lease)
         if verdict is LeaseVerdict.OTHER_HOLDER:
             self.held.add(change.key)

@@ -1,4 +1,8 @@
-"""Adds, removes or moves a member."""
+"""Adds, removes or moves a member.
+
+Each function reads the flags, and hands a plan function and a goal to `Runner.carry_out`. That shows the plan, asks,
+runs the steps and checks the goal. It returns False if there was nothing to do. All functions raise Problem.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from balsad.balsadm.texts import Note
 
 
 def add_member(launcher: Launcher, action: AddOnHost) -> None:
+    """Install a new member on `action.host`, and add it. Its address is that of the host, or --address."""
     context = launcher.context
     ssh, address = parse_destination(action.host)
     request = AddRequest(
@@ -37,9 +42,12 @@ def add_member(launcher: Launcher, action: AddOnHost) -> None:
 
 
 def remove_member(launcher: Launcher, name: str, *, is_gone: bool) -> None:
+    """Remove a member, given by its name or ID. `is_gone` says that its host is lost for good."""
     context = launcher.context
-    # An interrupted operation cannot finish without a host that is gone.
+    # An interrupted operation cannot finish without a host that is gone, so the removal supersedes (abandons) it.
     runner, cluster = launcher.start(supersedes=is_gone), _connect(context)
+    # The member list may lack this name because balsadm has stopped that server, as in a rebuild. If it has since been
+    # added as a learner, which has no name yet, it is removed by its ID. Otherwise there is no member to remove.
     if (stopped := find_stopped_server(context.session, context.output, name, is_gone=is_gone)) is not None:
         if not stopped.learner_id:
             _remove_stopped(context, runner, stopped)
@@ -53,6 +61,7 @@ def remove_member(launcher: Launcher, name: str, *, is_gone: bool) -> None:
 
 
 def _remove_stopped(context: Context, runner: Runner, server: StoppedServer) -> None:
+    """Record on the hosts that a stopped, unlisted server is not to join. An interrupted operation is abandoned."""
     name = server.member.name
     if runner.interrupted is not None:
         runner.abandon(runner.interrupted)
@@ -63,6 +72,7 @@ def _remove_stopped(context: Context, runner: Runner, server: StoppedServer) -> 
 
 
 def move_member(launcher: Launcher, action: MoveToAddress) -> None:
+    """Give a member a new address."""
     context = launcher.context
     address, timeout_s = parse_address(action.address), parse_duration(context.flags.text("timeout"))
     runner, cluster = launcher.start(), _connect(context)

@@ -21,7 +21,11 @@ LOCKED: Final = "locked_hosts"
 
 
 def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHost]) -> None:
-    """Close a journal and release the locks that can be reached. `changed` stands in for absent `locked_hosts`."""
+    """Release the members that the operation holds stopped, close its journal, and release the reachable locks.
+
+    An operation has a lock on each host, and one in the cluster (`LeaseLock`). A lock that cannot be released expires
+    by itself. `changed` are the hosts that the operation changes; they are used if the journal names no locked hosts.
+    """
     owner = Owner.of(journal)
     on_all(locked_hosts(journal), lambda host: _release_member(host, owner))
     journal.abandon()
@@ -30,7 +34,10 @@ def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHo
 
 
 def _release_member(host: MemberHost, owner: Owner) -> None:
-    """Raises LockedError if another operation is running, which may need the member to stay stopped."""
+    """End the hold that keeps a member stopped, on the kinds of host that have one, such as a StatefulSet's pod.
+
+    Raises LockedError if another operation is running, which may need the member to stay stopped.
+    """
     if not supervisor_of(host).needs_release:
         return
     try:
@@ -38,9 +45,10 @@ def _release_member(host: MemberHost, owner: Owner) -> None:
     except LockedError:
         raise
     except Problem:
-        pass  # no other operation can work on this host either
+        pass  # the host's lock cannot be read, so no other operation can work on this host either
     supervisor_of(host).release()
 
 
 def locked_hosts(journal: Journal) -> list[MemberHost]:
+    """Return the hosts whose locks the operation took, as its journal records them."""
     return [of_plain(MemberHost, host) for host in journal.facts.get(LOCKED, ())]

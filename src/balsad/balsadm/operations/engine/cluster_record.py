@@ -1,4 +1,9 @@
-"""Records the members, and a new cluster ID or endpoint in the cluster file, when an operation has changed them."""
+"""Records the members, and a new cluster ID or endpoint in the cluster file, when an operation has changed them.
+
+Two things are stored on this machine. The *member record* (`session.note_members`) has the member lists that balsadm
+has seen. The *cluster file* has the cluster's ID and endpoints. `outcome.cluster_id` is set only if the operation has
+created a new cluster, as a rebuild does.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,7 @@ def record_cluster(session: ClusterSession, texts: Texts, outcome: Outcome, clus
     try:
         with suppress(RequestError):  # the verification reports it
             moved = _record_members(session, cluster, outcome)
-    finally:
+    finally:  # save a new cluster ID even if the members could not be probed
         update_cluster_file(session, texts, outcome.cluster_id, moved)
     if (config := session.connection.cluster) is None or not moved:
         return []
@@ -49,6 +54,7 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     session.note_members(statuses, is_new=bool(outcome.cluster_id))
     if config is None or session.connection.statefulset is not None:  # its endpoints name the pods
         return {}
+    # The members before the operation: those that it has seen itself, and the last recorded list.
     before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
     moved = {}
     for status in statuses:
@@ -56,6 +62,8 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
             if url in config.endpoints and _has_moved_from(status, url):
                 moved[url] = member_urls(status.member.clientURLs)[0]
 
+    # A new cluster may consist of other members than all that the file names. No endpoint has then moved by name, and
+    # none would respond. So each new member's first client URL replaces one endpoint; surplus endpoints stay.
     current = [url for status in statuses for url in status.member.clientURLs]
     former = {url for member in before for url in member.client_urls}.difference(current, moved)
     names_only_former_members = config.endpoints and former.issuperset(config.endpoints)
@@ -66,6 +74,7 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
 
 
 def _former_client_urls(before: Sequence[KnownMember], name: str) -> list[str]:
+    """Return the client URLs that the member of this name had before the operation."""
     return [url for member in before if member.name == name for url in member.client_urls]
 
 
@@ -77,7 +86,7 @@ def _has_moved_from(status: MemberStatus, url: str) -> bool:
 
 
 def update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, moved: dict[str, str]) -> None:
-    """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
+    """Save a new cluster ID, unless that is empty, and replace each old endpoint in `moved`. Raises Problem."""
     config = session.connection.cluster
     if config is None:
         return

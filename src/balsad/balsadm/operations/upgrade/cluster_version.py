@@ -1,6 +1,9 @@
 """The cluster version, which decides which releases may open the members' data. All functions raise Problem.
 
 From 3.6 on, each member's storage version follows the cluster version, and the Status call reports it.
+
+A *series* is a minor release, such as (3, 6). `cluster.until(what, check, timeout_s)` repeats `check` while that
+returns None or raises RequestError. `what` names the wait in messages.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from balsad.errors import DowngradeInProcessError, InvalidDowngradeTargetVersion
 
 Series = tuple[int, ...]
 OLDEST_DOWNGRADE: Final = (3, 5)
+"""The oldest series to which a cluster can be downgraded."""
 
 
 def downgrade_target(members: Sequence[MemberStatus]) -> Series:
@@ -36,6 +40,7 @@ def await_storage_version(cluster: ClusterClient, series: Series, timeout_s: flo
     def is_reached(member: MemberStatus) -> bool:
         if member.status is None:
             return False
+        # A member before 3.6 reports no storage version, so there is nothing to wait for.
         return series_of(member.status.version) < (3, 6) or series_of(member.status.storageVersion) == series
 
     cluster.until(
@@ -47,7 +52,7 @@ def begin_downgrade(cluster: ClusterClient, series: Series, timeout_s: float) ->
     """Lower the cluster version, so that members of the previous series can start. May be repeated."""
 
     def enable() -> bool:
-        with suppress(DowngradeInProcessError):
+        with suppress(DowngradeInProcessError):  # an earlier attempt may have enabled it
             if downgrade_target(cluster.probe()) != series:
                 _request(cluster, DowngradeRequest.VALIDATE, series)
                 _request(cluster, DowngradeRequest.ENABLE, series)
@@ -63,14 +68,18 @@ def cancel_downgrade(cluster: ClusterClient, timeout_s: float) -> None:
     def cancel() -> bool | None:
         if series := downgrade_target(cluster.probe()):
             _request(cluster, DowngradeRequest.CANCEL, series)
-            return None
+            return None  # check again, until no member reports the downgrade
         return True
 
     cluster.until("downgrade cancel", cancel, timeout_s)
 
 
 def await_end_of_downgrade(cluster: ClusterClient, series: Series, timeout_s: float) -> None:
-    """The leader ends a downgrade once all members run its target. Until then it refuses to validate another."""
+    """Wait until the leader ends the downgrade to `series`, which it does once all members run that series.
+
+    The test is to ask it to validate a further downgrade, which changes nothing. While the first is in progress, it
+    refuses with an error that `until` retries. Success, or the answer that the target is invalid, shows the end.
+    """
 
     def has_ended() -> bool:
         with suppress(InvalidDowngradeTargetVersionError):
@@ -81,4 +90,5 @@ def await_end_of_downgrade(cluster: ClusterClient, series: Series, timeout_s: fl
 
 
 def _request(cluster: ClusterClient, action: int, series: Series) -> None:
+    """Send a Downgrade request: VALIDATE, ENABLE or CANCEL. Raises RequestError."""
     cluster.run(cluster.client.maintenance.downgrade(action, series_name(series), timeout=cluster.timeout_s))

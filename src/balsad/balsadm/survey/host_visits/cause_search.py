@@ -30,6 +30,11 @@ from balsad.balsadm.texts import Texts
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CauseSearch:
+    """One search. `installation` is the member's unit, container or pod, and `evidence` is what its host has shown.
+
+    A cause is returned as the evidence's `obstacle`, or as `addresses_after_move` if the host's address has changed.
+    """
+
     texts: Texts
     member: MemberFacts
     installation: Installation
@@ -51,24 +56,31 @@ class CauseSearch:
         if evidence.lacks_log and not self.has_quorum and (obstacle := obstacles.log_elsewhere(host)):
             return replace(evidence, obstacle=obstacle)
 
+        # The member has a WAL, and its data is not that of another member or cluster (`data_of`).
         has_own_data = evidence.position is not None and evidence.position.has_log and not evidence.data_of
+        # The host and the member's settings both have a new address, and only the member list has the old one.
         if has_own_data and (address := listeners.configured_address(self.member, self.installation)):
             return replace(evidence, addresses_after_move=(address,), configured_address=address)
 
         if evidence.is_running:
             return replace(evidence, obstacle=self._obstacle_to_clients())
+        # The host lacks an address at which the stopped member is set to listen. `addresses` are those that it has.
         if addresses := listeners.addresses_if_moved(self.installation):
             return self._with_lost_address(addresses)
         return replace(evidence, obstacle=self._obstacle_to_start())
 
     def _full_disk(self) -> Obstacle | None:
+        """Find a full disk. More free space is required if the member has logged that the disk is full."""
         if self.evidence.data in (DataState.DAMAGED, DataState.OUTDATED):
             return None  # moving that data aside may free the disk
         is_logged = self.message_id == "disk-full"
         return obstacles.full_disk(self.installation.host, obstacles.WAL_BYTES if is_logged else obstacles.START_BYTES)
 
     def _with_lost_address(self, addresses: tuple[str, ...]) -> HostEvidence:
-        """Decide whether the host has moved, or a setting is wrong, which the check of the URLs names."""
+        """Record that the host has moved to these addresses, unless one of them is in the member's peer URLs.
+
+        In that case only a listen setting is wrong. The check of the URLs (wiring.py) reports that.
+        """
         has_listed_address = any(hostname_of(url) in addresses for url in self.member.peer_urls)
         return self.evidence if has_listed_address else replace(self.evidence, addresses_after_move=addresses)
 
@@ -85,6 +97,7 @@ class CauseSearch:
         if obstacle is None and self.message_id in ("flag-unknown", "other-api"):
             obstacle = obstacles.removed_flags(installation, self.texts)
         has_failed_on_wal = self.evidence.has_failed and "wal" in self.evidence.fatal_error.lower()
+        # It has failed on its WAL without having any entry, so it may have been unable to create the directory.
         if obstacle is None and has_failed_on_wal and not self.evidence.log_index:
             obstacle = obstacles.wal_dir_is_mount_point(installation.host)
         if obstacle is not None:
@@ -99,6 +112,7 @@ class CauseSearch:
         is_tls_failing = self.member.health is Health.TLS_REJECTED
         if is_tls_failing and (obstacle := obstacles.unreadable_files(self.installation, self.texts)):
             return obstacle
-        if not self.member.responds and self.member.health is not Health.STOPPED:  # at its limit, it refuses none
+        # A member at its limit leaves connections waiting. One that refuses them (STOPPED) has another problem.
+        if not self.member.responds and self.member.health is not Health.STOPPED:
             return listeners.connection_limit(self.installation)
         return None

@@ -1,8 +1,13 @@
 """Interprets the last error in the log of a member that does not serve. `examiner.py` calls it; it contacts no host.
 
-A `MemberDiagnosis` has that line, and the ID of the known message in it. etcd logs the same TLS errors for clients as
-for peers, and only the rest of the line tells them apart. A rejected client is no fault of the member:
+A `MemberDiagnosis` has that line, and the ID of the known message in it. It `is_fatal` if the error has ended the
+process. It `is_from_peer` if the line rejects a connection's address too often to be about balsadm's own connections.
+`peer_hosts` are the hosts in the members' peer URLs.
 
+etcd logs the same TLS errors for clients as for peers, and only the rest of the line tells them apart. A rejected
+client is no fault of the member:
+
+    log line                                                                            who was rejected
     rejected connection on client endpoint: ... certificate has expired                 a client
     rejected connection on peer endpoint: ... certificate is valid for A, not B         a member, if B is one's host
     the same, many times a minute                                                       a member that connects from B
@@ -61,14 +66,17 @@ def with_logged_error(
     evidence: HostEvidence, diagnosis: MemberDiagnosis, peer_hosts: Collection[str] = ()
 ) -> HostEvidence:
     """Add whether the error points to certificates and, if it was fatal, whether to settings rather than data."""
+    # A certificate from an unknown CA counts only if it is a peer's, and not a client's.
     has_peer_of_unknown_ca = diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line
+    # A peer may connect from an address that is in no peer URL. Its certificate then does not count as bad, because a
+    # renewal would not add that address. An *early* certificate is one that is not valid yet.
     source = _foreign_source(diagnosis, peer_hosts)
     evidence = replace(
         evidence,
         rejected_source=source,
         log_command=diagnosis.log_command,
         logs_rejection=has_peer_of_unknown_ca,
-        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES and not source,  # no renewal adds it
+        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES and not source,
         has_early_certificate=diagnosis.message_id == "certificate-expired" and " is before " in diagnosis.log_line,
     )
     if not diagnosis.is_fatal:
@@ -87,12 +95,16 @@ def with_logged_error(
 
 
 def _foreign_source(diagnosis: MemberDiagnosis, peer_hosts: Collection[str]) -> str:
-    """Return the address from which a rejected peer connects, if that is in no member's peer URL."""
+    """Return the address from which a rejected peer connects, if that is in no member's peer URL; else empty."""
     name = _REQUIRED_NAME.search(diagnosis.log_line) or _UNMATCHED_ADDRESS.search(diagnosis.log_line)
     return name[1] if diagnosis.is_from_peer and name and name[1] not in peer_hosts else ""
 
 
 def _is_about_settings(diagnosis: MemberDiagnosis) -> bool:
+    """Whether a fatal error is due to the settings, so that replacing the member's data would not help.
+
+    That holds for a known message of that kind, and for a line that names a setting other than the two directories.
+    """
     is_known = diagnosis.message_id in _SETTINGS_MESSAGES or bool(_BEFORE_DATA.search(diagnosis.log_line))
     return is_known or not _DATA_SETTINGS.issuperset(diagnosis.settings)
 

@@ -5,6 +5,10 @@ machine's server name the planned members (hosts/rebuild_record.py). A planned m
 any record says that it has joined or was removed. Its own host must confirm that before `recover` adds it unasked.
 
 The hosts' locks show whether an operation is still at work.
+
+A server has one of two records (hosts/retirement.py). `records.retirement` replaces the data of a *retired* server,
+which balsadm has stopped and keeps from starting. `records.settled` is stored inside a member's data.
+`records.rebuild` is the rebuild's plan from either. A survey `is_thorough` if it visits all hosts and reads their data.
 """
 
 from __future__ import annotations
@@ -92,7 +96,7 @@ def with_waiting_members(
     session = sources.session
     local = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
     listed = []
-    if facts.may_be_rebuilt:
+    if facts.may_be_rebuilt:  # a member's revision is as high as those at which a rebuild starts
         listed = on_all(facts.members, lambda member: read_server(session, _known(member), visited.get(member.name)))
     record = agreed_record((server.records.rebuild for server in (*listed, *local)), _cluster_id(facts))
     facts = replace(facts, has_rebuild_record=record is not None)
@@ -139,6 +143,7 @@ def _with_unfinished(
     recorded_members = [
         old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members
     ]
+    # Take the planned members, without those that any recorded member list has had as voters, or that are voters now.
     non_voters = record.after_joins(recorded_members).missing_from(map(_known, facts.voters))
     waiting = []
     for member, server in zip(non_voters, on_all(non_voters, examine), strict=True):
@@ -151,6 +156,7 @@ def _with_unfinished(
         host = _state_of_host(server, record, is_listed=bool(learner))
         waiting.append(WaitingMember(name=member.name, peer_url=member.peer_urls[0], host=host, learner=learner))
 
+    # Only a thorough survey checks for Kubernetes control planes that still need their restart.
     serving = {member.name for member in facts.voters if member.is_alive} if depth.is_thorough else set()
     unrestarted = [server.member.name for server in listed if server.member.name in serving and _needs_restart(server)]
     if not waiting and not unrestarted:
@@ -167,11 +173,15 @@ def _with_unfinished(
 
 
 def _has_joined_and_left(server: ServerRecords, record: RebuildRecord) -> bool:
-    """Whether an unlisted server has data of the rebuilt cluster, other than that of a learner which balsadm added."""
+    """Whether an unlisted server has joined the rebuilt cluster and was removed later, so that it does not wait.
+
+    It must have data of that cluster. The data of a learner that balsadm has added, and never promoted, does not count.
+    """
     if server.failure is not None or server.records.retirement is not None:
         return False
     with suppress(Problem, OSError):  # it then counts as unconfirmed
         (position,) = read_positions([server.installation.host])
+        # balsadm leaves its record on each server that it adds. `position.members` is the list in the server's files.
         was_added_by_hand = server.records.rebuild is None
         was_voter = server.member.name not in record.after_joins(position.members).waiting
         return f"{position.cluster_id:x}" == record.cluster_id and (was_added_by_hand or was_voter)
@@ -185,6 +195,7 @@ def _state_of_host(server: ServerRecords | None, record: RebuildRecord, *, is_li
     failure, host_record = server.failure, server.records.rebuild
     if isinstance(failure, NotInstalled) or (isinstance(failure, HostUnreachable) and failure.may_be_lost):
         return WaitingHost.LOST
+    # The host's own record must also say that this member waits for this cluster.
     agrees = (
         host_record is not None
         and host_record.cluster_id == record.cluster_id
@@ -227,11 +238,13 @@ def _running_operation(sources: SurveyInputs, servers: Sequence[ServerRecords], 
             first = lock = store.read()
             if not first.text:
                 continue
+            # Wait until the lock is renewed, which shows a living holder, or until it is too old.
             while depth.is_thorough and is_recent(lock) and lock.renewed_at == first.renewed_at:
                 if lock is first:
                     sources.output.status("survey.awaits-lock", seconds=round(limit_s))
                 time.sleep(2 * TIMING.poll_s)
                 lock = store.read()
+            # The lock's text is `USER@HOST TIME UTC #TOKEN`.
             return OpenRepair(id=lock.text.partition(" #")[0], is_running=True) if is_recent(lock) else None
     return None
 
@@ -245,6 +258,7 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
     if detected is not None:
         servers = [KnownMember(name=detected.member, peer_urls=detected.peer_urls)]
     else:
+        # The cluster was not found through a local server. Search the installed ones for a present or past peer URL.
         known = [*map(_known, facts.members), *(old for record in session.recorded for old in record.members)]
         peer_urls = {url for member in known for url in member.peer_urls}
         servers = []
@@ -261,10 +275,14 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
 
 
 def _with_local_server(sources: SurveyInputs, facts: Facts, local: Sequence[ServerRecords]) -> Facts:
-    """Name a retired server of this machine for which no rebuild waits. Without a quorum, the list may be outdated."""
+    """Record the state of this machine's unlisted server: it waits for the rebuild, is unreadable, or is retired.
+
+    The last two are recorded only with a quorum, because the member list may be outdated without one.
+    """
     for server in local:
         name, retirement = server.member.name, server.records.retirement
-        if name in facts.waiting_names:  # its data, if it has any, is that of a removed learner
+        if name in facts.waiting_names:
+            # Do not also report it as a removed member: its data, if it has any, is only that of a learner.
             return replace(facts, removed_here=None)
         if server.failure is not None and facts.has_quorum:
             reason = sources.output.text.reason(server.failure.id, server.failure.facts)

@@ -1,5 +1,9 @@
 """Selects the members whose keys are compared with the kept data, in groups of which only one is read.
 
+A repair discards the data of some members, and keeps other data, such as that of the cluster or of a backup. A
+`DataPosition` says where a member's data ends. `estimate` judges what the kept data lacks, from logs and a few sampled
+writes alone.
+
 A comparison transfers the data, so it is left out after another proof that no key is lost:
 
     the member has no data
@@ -47,8 +51,10 @@ def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[
     """Whether the estimate says that the member loses keys, or is uncertain about that."""
     if predicts_lost_keys(estimate, position):
         return True
+    # The member serves, the kept data still gets its writes (`follows`), and both are seen to have one history.
     if position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME:
-        return False  # its hash would show a difference
+        return False  # a difference would have shown in the hashes, which the caller has found equal
+    # The estimate is conclusive if, for example, the member's log is a prefix of the kept one.
     return not estimate.is_conclusive(position)
 
 
@@ -62,7 +68,9 @@ def _add_to_group(position: DataPosition, groups: list[list[DataPosition]]) -> N
 
 
 def _is_covered_by(position: DataPosition, later: DataPosition) -> bool:
-    """Whether the keys of `later` include everything that is lost with this member."""
-    if position.is_reported and later.is_reported:  # running pods, which only report a status through the API
+    """Whether the keys of `later`, whose log ends no earlier, include everything that is lost with this member."""
+    if position.is_reported and later.is_reported:
+        # Both are running pods, whose files cannot be read. One cluster ID and term count as one history.
         return (position.cluster_id, position.term) == (later.cluster_id, later.term)
+    # `db_reason` is set if the db file cannot be read in full. Such a member cannot stand in for another.
     return not later.db_reason and have_one_history(position, later)

@@ -57,10 +57,11 @@ def refuse_second_cluster(
     urls = _places_to_ask(cluster, [member for listed in lists for member in listed.members], installations, gone)
     for url, report in cluster.run(ask_servers(cluster.client, urls)).items():
         if not isinstance(report, ServerReport):
-            # A server that demands a login shows only whether it serves.
+            # The server has given no IDs. If it demands a login, it is enough that it serves at a related member's URL.
             if report.needs_login and url in _client_urls(related, hosts) and cluster.serving([url]):
                 raise _refusal(url)
             continue
+        # Skip the servers that the plan deals with, and those without a leader if the planner's list is confirmed.
         if _is_in_plan(report, installations, gone) or not (report.leader_id or may_lack_members):
             continue
         if _lists_any_host(report, hosts) or f"{report.id.member_id:x}" in related_ids:
@@ -70,9 +71,11 @@ def refuse_second_cluster(
 def refuse_forgotten_members(
     session: ClusterSession, output: Reporter, found: Membership, in_snapshot: Membership, revision: int
 ) -> None:
-    """Raise Problem if only this machine's member says who the members are, has lost its data, and may be wrong.
+    """Raise Problem if the plan would leave out members because this machine's member has forgotten them.
 
-    The others do not respond, or they would have been found. They may still serve behind a firewall, or come back.
+    A member that has lost its data knows only its own settings, which may name no other member. The source of the
+    rebuild may still list others. Those do not respond, or they would have been found, but they may serve behind a
+    firewall or come back. So the operator must confirm the planned members with --members.
 
     `found` are the members that the planner has found. `in_snapshot` and `revision` describe the source.
     """
@@ -80,25 +83,28 @@ def refuse_forgotten_members(
     detected = session.connection.detected
     if detected is None:
         return
+    # Its data can be trusted if it lists other members, or if it is at least as new as the source.
     has_kept_data = len(detected.stored_members) > 1 or (detected.stored_revision or 0) >= revision
     if has_kept_data:
         return
-    if any(member.id for member in found.members) and len(found.members) > 1:  # a history lists them
+    # Settings have no IDs. So several members with an ID come from a real member list, which can be trusted too.
+    if any(member.id for member in found.members) and len(found.members) > 1:
         return
+    # The source must list this machine's member. Otherwise it is another cluster's, and its members do not matter.
     is_listed = any(set(member.peer_urls).intersection(detected.peer_urls) for member in in_snapshot.members)
     forgotten = [member.name for member in only_named(in_snapshot.members) if not is_among(member, found.members)]
     if is_listed and len(in_snapshot.members) > 1 and forgotten:
         entries = ",".join(f"{member.name}={url}" for member in found.members for url in member.peer_urls)
         command = output.retry_with().with_arguments(f"--members={entries}")
         problem = Problem("members-forgotten", code=REFUSED, members=", ".join(forgotten), command=command)
-        problem.knows_cause = True
+        problem.knows_cause = True  # keeps a survey from replacing this advice
         raise problem
 
 
 def _refusal(endpoint: str) -> Problem:
     command = balsadm("recover", f"--endpoints={endpoint}")
     problem = Problem("old-member-serves", code=REFUSED, endpoint=endpoint, command=command)
-    problem.knows_cause = True  # a survey from this host would advise the same rebuild
+    problem.knows_cause = True  # keep this advice: a survey from this host would advise the same rebuild
     return problem
 
 
@@ -106,6 +112,7 @@ def _refusal(endpoint: str) -> Problem:
 
 
 def _initial_cluster(installation: Installation) -> Membership:
+    """Return the members that a server's `initial-cluster` setting names; none if its settings were not found."""
     if installation.server is None:
         return Membership()
     peers = InstalledMember(installation.server, is_running=False).initial_peers
@@ -149,6 +156,7 @@ def _is_in_plan(report: ServerReport, installations: Sequence[Installation], gon
     urls = {*entry.peerURLs, *entry.clientURLs}
     for installation in installations:
         host = installation.host
+        # A running server of this name on a planned host counts, even if it reports other URLs than the plan has.
         is_moved_on_its_host = host.name == entry.name and installation.running is not None
         if is_moved_on_its_host or urls.intersection((*host.peer_urls, *host.client_urls)):
             return True
@@ -156,8 +164,9 @@ def _is_in_plan(report: ServerReport, installations: Sequence[Installation], gon
 
 
 def _lists_any_host(report: ServerReport, hosts: Sequence[MemberHost]) -> bool:
+    """Whether the responding server's member list has the peer URL of one of the plan's hosts."""
     urls = [url for host in hosts for url in host.peer_urls]
-    if not is_loopback(hostname_of(report.endpoint)):  # its own localhost is another machine
+    if not is_loopback(hostname_of(report.endpoint)):  # on a remote server, `localhost` is not this machine
         urls = [url for url in urls if not is_loopback(hostname_of(url))]
     return report.member_at(urls) is not None
 
