@@ -32,7 +32,10 @@ def _now() -> str:
 
 
 def log_failure(console: Console, client: int, endpoint: str, attempt: int, text: str) -> None:
-    """Log a failed attempt of a unary call as etcd's client does, but with the endpoint that failed."""
+    """Log a failed attempt of a unary call as etcd's client does, but with the endpoint that failed.
+
+    `client` is a number that stands for the memory address of the Go client, which etcd prints in the target.
+    """
     _scheme, mark, rest = endpoint.partition("://")
     target = f"etcd-endpoints://{client:#x}/{rest if mark else endpoint}"
     caller, message = f"v3@v{VERSION}/retry_interceptor.go:66", "retrying of unary invoker failed"
@@ -40,10 +43,11 @@ def log_failure(console: Console, client: int, endpoint: str, attempt: int, text
 
 
 def unreachable(error: BaseException, endpoint: str) -> str:
-    """The reason why an endpoint could not be reached."""
+    """The error text of Go's gRPC for an endpoint that could not be reached."""
     why = f"transport: {error}"
     if getattr(error, "library", None):  # an ssl.SSLError
         why = reason(error)
+    # An error with an errno, such as "connection refused".
     elif reason(error) != str(error):
         address = endpoint.partition("://")[2] or endpoint
         network = "unix" if endpoint.startswith("unix") else "tcp"

@@ -1,4 +1,12 @@
-"""The simulated counterpart of the WAL sync helper process."""
+"""The simulated counterpart of the WAL sync helper process.
+
+The WAL starts one operation at a time (`sync`, `cut` or `nudge`), and later collects it with `result`:
+
+    _begin --its simulated delay--> _at_end: takes effect --> _notify: FILENO is readable --> the WAL calls `result`
+
+If the WAL calls `result` earlier, the process blocks for the rest of the delay. A volume that `lies` acknowledges syncs
+without making anything durable.
+"""
 
 from __future__ import annotations
 
@@ -43,9 +51,11 @@ class SimWaiter:
         return False
 
     def use(self, fd: int) -> None:
+        """Make the file `fd` the segment that `sync` syncs."""
         self._file = self._disk.file_of(fd)
 
     def sync(self) -> None:
+        """Start a sync. It covers only the writes made so far, not those that follow during its delay."""
         file = self._file
         assert file is not None
         count = len(file.unsynced)
@@ -69,21 +79,24 @@ class SimWaiter:
         self._begin(work, syncs=3)
 
     def _sync(self, file: File, count: int) -> None:
+        """Make the first `count` unsynced changes of a file durable."""
         if not self._disk.volume.lies:
             file.sync(count)
 
     def nudge(self) -> None:
+        """Start an operation that does nothing, so that the descriptor becomes readable again."""
         self._begin(lambda: None, syncs=0)
 
     def _begin(self, work: Callable[[], None], syncs: int) -> None:
+        """Schedule `work` after the time that `syncs` syncs take. It fails instead if the volume is to fail a sync."""
         volume, process = self._disk.volume, self._process
         self._seconds = sum(volume.sync_s * self._random.expovariate(1.0) for _ in range(syncs))
         if syncs:
             self._seconds += volume.stall_s(process.now)
-        self._ends = process.now + self._seconds + 0.000_05
+        self._ends = process.now + self._seconds + 0.000_05  # even a nudge takes some time
         self._work = work
         self._failed = ""
-        failure = volume.failure
+        failure = volume.failure  # an injected fault, which strikes once; its first item is the kind of operation
         if failure is not None and failure[0] == "sync" and syncs:
             volume.failure = None
             volume.failed = True
@@ -91,6 +104,7 @@ class SimWaiter:
         process.timeline.at(self._ends, self._at_end, work)
 
     def _at_end(self, work: Callable[[], None]) -> None:
+        """Complete the operation at its due time, unless the process has died or `result` has already completed it."""
         process = self._process
         if process.is_dead or self._closed or self._work is not work:
             return
@@ -98,6 +112,7 @@ class SimWaiter:
         if process.is_dead:
             return
         self._responded = True
+        # Notify in the process's own turn, as a callback of its event loop.
         process.timeline.put(self._ends, process, self._notify, (), None)
 
     def _notify(self) -> None:
@@ -105,13 +120,14 @@ class SimWaiter:
             self._process.make_readable(FILENO)
 
     def _do(self) -> None:
+        """Perform the pending work once, unless it is to fail."""
         work, self._work = self._work, None
         if work is not None and not self._failed:
             try:
                 work()
             except OSError as error:
                 self._failed = str(error.strerror).lower()
-            except Dead:
+            except Dead:  # the simulated process was killed during the work
                 pass
 
     def result(self, path: str) -> float:

@@ -40,15 +40,18 @@ def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: 
     """
     member_id, urls = f"{status.member.ID:x}", set(status.member.peerURLs)
     history = [membership for membership in recorded if membership.cluster_id == f"{status.cluster_id:x}"]
+    # `listed_at` is the raft index at which the cluster has listed the member, or 0 if that is unknown.
     is_record_ahead = any(0 < status.listed_at < membership.index for membership in history)
     if is_record_ahead:
         return False
     members = [member for membership in history for member in membership.members]
+    # A replacement is another member with the same peer URL: one in the record, and one in the present list.
     was_replaced = any(member.id != member_id and urls.intersection(member.peer_urls) for member in members)
     has_replacement = any(urls.intersection(other.member.peerURLs) for other in statuses if other is not status)
     if was_replaced and not has_replacement:
         return False
 
+    # Look for a list without the member after a list with it. `history` has the oldest first.
     was_listed = False
     for membership in history:
         if any(member.id == member_id for member in membership.members):

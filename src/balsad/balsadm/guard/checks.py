@@ -1,4 +1,17 @@
-"""One check of the cluster: `balsadm doctor`, with an alert for each root cause that it finds."""
+"""One check of the cluster: `balsadm doctor`, with an alert for each root cause that it finds.
+
+A *symptom* is a finding that another one explains, and gets no alert of its own. The guard resolves an open alert when
+a check no longer finds it. So a `CheckResult` also says what the check could not see, which keeps such alerts open:
+
+    symptoms     findings that are now explained by another one
+    unchecked    the IDs of checks whose data could not be read
+    unexamined   pairs of a check's ID and a member whose host's resources could not be read
+    silent       the members that do not respond
+    is_blind     the whole check has failed, so it resolves nothing
+
+`with_alerting(flag)` returns the IDs of the checks that are declared with that flag. After `run_check`, the guard
+filters the result with `as_one_outage` and the functions `without_...`.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +60,8 @@ def run_check(context: Context) -> CheckResult:
     # Only a symptom has the field `cause`.
     causes = [_to_alert(context, finding, findings) for finding in findings if "cause" not in finding]
     unread_sources = report["result"].get("unread", ())
-    # A guard without ssh never reads the other hosts, which must not keep the alerts about its own open.
+    # RESOURCES is read on each host, and a guard without ssh can read only its own. So it is tracked by member:
+    # otherwise the unread hosts would keep the alerts about the guard's own host open for ever.
     unread = {source["source"] for source in unread_sources} - {RESOURCES}
     unread_hosts = [source["about"] for source in unread_sources if source["source"] == RESOURCES]
     return CheckResult(
@@ -63,10 +77,12 @@ def run_check(context: Context) -> CheckResult:
 
 
 def finding_keys(result: CheckResult) -> frozenset[Key]:
+    """Return the keys of all that the check has found, causes and symptoms alike."""
     return result.symptoms | {alert.key for alert in result.found}
 
 
 def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Mapping[str, Any]]) -> Alert:
+    """Convert a root cause in `doctor`'s JSON to an alert. `others` are all findings, among them its symptoms."""
     id, about = alert_key(finding["id"], finding["about"])
     remedy = decode_advice(finding["remedy"])
     if id == "wrong-password":  # `doctor` cannot know that it is a guard's saved password.
@@ -74,7 +90,8 @@ def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Map
     elif finding["facts"].get("situation", {}).get("id") == SituationId.MAJORITY_ABSENT:
         remedy = RECOVER  # This host may be cut off, and `--gone` would then split the cluster. `recover` asks.
     details = [context.text("guard.local-view")] if id in OUTAGES else []
-    if id not in with_alerting(Alerting.WITH_PREFIXES):  # its details are measured once, and then kept
+    # The details name the symptoms, except in an alert that lists the largest prefixes: those are measured once.
+    if id not in with_alerting(Alerting.WITH_PREFIXES):
         details += fault_sentences(context.text, finding_from_json(finding, others).symptoms)
     return Alert(
         id=id,
@@ -89,8 +106,11 @@ def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Map
 
 
 def as_one_outage(result: CheckResult, known: Iterable[Alert]) -> CheckResult:
-    """Report an outage under the ID with which it began, so that it stays one alert."""
-    # Those with a remedy come first.
+    """Report an outage under the ID with which it began, so that it stays one alert.
+
+    `known` are the alerts from earlier checks. All outage findings of this check are replaced by one.
+    """
+    # The first outage supplies the text, so those with a remedy come first.
     outages = sorted((alert for alert in result.found if alert.id in OUTAGES), key=lambda alert: not alert.remedy)
     if not outages:
         return result
@@ -118,7 +138,7 @@ def without_missing_backup(result: CheckResult) -> CheckResult:
 
 
 def without_missing_copy(result: CheckResult) -> CheckResult:
-    """Like `without_missing_backup`, for the second target."""
+    """Like `without_missing_backup`, for the second backup target, whose findings have such an ID as their `cause`."""
     causes = with_alerting(Alerting.EXPECTED_BEFORE_BACKUP)
     pending = [alert for alert in result.found if alert.facts.get("cause") in causes]
     alerts = [alert for alert in result.found if alert not in pending]

@@ -2,6 +2,14 @@
 
 A package update replaces the program while the member keeps running. The next restart would then be an upgrade that
 nobody has checked, and that the cluster cannot undo once all members have restarted.
+
+A *series* is a major and minor version, such as 3.5. A `Release` has `balsad` set if the program is balsad, which these
+checks exempt, and `image` if it comes from a container image. The *installed* release is that of the next start.
+
+    check_installed_program   before a restart: the installed series must be the running one
+    require_can_open          before a member gets data: it must not be older than the data
+    require_not_newer         it must not be newer than all the given versions
+    check_same_series         before a member starts in a new cluster: it should not be newer than the data
 """
 
 from __future__ import annotations
@@ -77,14 +85,19 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 
     Raises Problem if it runs, and its program was replaced by a later series. For a member that is down, it
     returns a warning instead: its host may have been upgraded or reinstalled on purpose.
+
+    `data_version` is the version of the data that it gets, and `former_version` the one that it ran before; that is
+    empty if it is unknown.
     """
     host, installed = member.host, require_program(member)
     if installed is None or installed.balsad or installed.series <= series_of(data_version):
         return None
+    # The installed program is newer than the data. That is accepted if the member has already run this series.
     if running := running_release(member):
         require_not_newer(member, [running.version])
     elif _is_known_and_older(series_of(former_version), installed.series):
-        if member.running is not None:  # its host does not show the program of its process
+        # It runs, but the release of its process is unknown. The former version stands in for that.
+        if member.running is not None:
             require_not_newer(member, [former_version])
         facts = {"host": host.place, "found": installed.version, "version": former_version}
         return Finding(id="starts-newer-series", about=host.name, remedy="", facts=facts, is_risk=True)
@@ -92,7 +105,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 
 
 def _is_known_and_older(series: tuple[int, ...], other: tuple[int, ...]) -> bool:
-    """An unknown version has the empty series."""
+    """Whether `series` is older than `other`. False for the empty series, which an unknown version has."""
     return bool(series) and series < other
 
 
@@ -102,8 +115,11 @@ def require_program(installation: Installation) -> Release | None:
     Raises Problem if its program is missing.
     """
     release, stored, host = installed_release(installation), installation.stored, installation.host
+    # `stored` are the settings of the next start. Without them, or if the program is not a file of the host, there is
+    # no path to check.
     if stored is None or not has_program_on_host(installation):
         return release
+    # The program has reported no version. That is an error only if its file is missing or empty.
     if release is None and os.path.isabs(stored.program):
         path = stored.host_path(stored.program)
         if not has_content(machine_of(host), path):

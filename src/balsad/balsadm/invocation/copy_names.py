@@ -26,13 +26,15 @@ from balsad.balsadm.history.state import State
 T = TypeVar("T")
 _TIMELINE: Final = "timeline:"
 _DB_FILE: Final = "/snap/db"
+# HOST:/PATH, with the groups host and path. It excludes the prefixes of local names, and URLs such as s3://BUCKET.
 _REMOTE: Final = re.compile(r"(?!file:|backup:)(\w[\w.@:%-]*):(/(?!/).*)")
+# A possible name of a member: not `latest`, `now`, a revision, or the name of a backup (20270105T...).
 _SERVER_NAME: Final = re.compile(r"(?!latest$|now$|\d+$|\d{8}T)\w[\w.-]*")
 
 
 @contextmanager
 def open_point(sources: Sources, when: str, about: bytes) -> Iterator[State]:
-    """Like `open_state`."""
+    """Open the keys at the point or copy `when`, for reading. `about` is a key that the user may read."""
     with _opened(sources, when, lambda sources, local: open_state(sources, local, about)) as state:
         yield state
 
@@ -41,23 +43,29 @@ def open_point(sources: Sources, when: str, about: bytes) -> Iterator[State]:
 def opened_copy(
     sources: Sources, name: str, when: str = "", *, needs_users: bool = True, needs_log: bool = True
 ) -> Iterator[OpenedSource]:
-    """Like `opened_source`. Without `needs_log`, a damaged directory is used as far as it is intact."""
+    """Open the copy `name` as a db file, for a restore or a merge. `when` and `needs_users` go to `opened_source`.
+
+    A directory whose log cannot be applied is refused. Without `needs_log`, it is instead used as far as it is intact.
+    """
 
     @contextmanager
     def open_local(sources: Sources, local: str) -> Iterator[OpenedSource]:
+        """Open a name that `history` knows: `name` itself, or `file:PATH` for the temporary copy of remote data."""
         path = local.removeprefix(FILE)
         with ExitStack() as files:
             try:
                 source = files.enter_context(opened_source(sources, local, when, needs_users=needs_users))
             except DoesNotRestore as problem:
-                if (member := member_dir(path)) is None:
+                if (member := member_dir(path)) is None:  # it is no data directory, so there is no fallback
                     raise
                 if needs_log:
+                    # The user has named a `member` directory by its path. Suggest its db file alone, without the log.
                     if member == path and "/" in name and db_file_in(path):
                         problem.suggest(balsadm("restore", f"{name}/snap/db", "--dry-run"))
                     raise
                 source = OpenedSource(files.enter_context(readable_part(path)), path, path)
                 sources.output.find("log-not-applied", about=name)
+            # The copy was fetched. Report it under the user's name for it, not by its temporary path.
             if local != name and local.startswith(FILE):
                 source = replace(source, name=name, description=name)
                 sources.output.result["backup"] = name
@@ -71,7 +79,11 @@ def opened_copy(
 def _opened(
     sources: Sources, name: str, open_local: Callable[[Sources, str], AbstractContextManager[T]]
 ) -> Iterator[T]:
-    """Open a copy with `open_local`. A copy on another host is fetched first."""
+    """Resolve the names of the table above, and open the result with `open_local`.
+
+    HOST:/PATH is fetched at once. Any other name is first tried locally, and taken for a server's only if that fails.
+    """
+    # `timeline:LABEL` means `backup:latest` with `--timeline LABEL`.
     if name.startswith(_TIMELINE) and name != _TIMELINE:
         overrides = {**sources.backups.overrides, "timeline": name.removeprefix(_TIMELINE)}
         sources, name = replace(sources, backups=replace(sources.backups, overrides=overrides)), f"{BACKUP}latest"
@@ -86,6 +98,7 @@ def _opened(
             else:
                 yield opened
                 return
+        # Only a copy that was fetched to the temporary `path` gets here.
         with _naming(path, name):
             yield files.enter_context(open_local(sources, FILE + path))
 
@@ -103,6 +116,10 @@ def _naming(path: str, name: str) -> Iterator[None]:
 
 
 def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str:
+    """Copy a path from a host, and return the local path, which is removed when `files` is closed.
+
+    For a member's db file, the whole `member` directory is copied.
+    """
     from balsad.balsadm.hosts.stored_copies import fetched
 
     sources.output.status("recover.fetches", path=path, host=host)

@@ -1,4 +1,8 @@
-"""A member's samples, from consecutive readings of its metrics."""
+"""A member's samples, from consecutive readings of its metrics.
+
+A `Reading` is the member's Prometheus metrics at one time. A `MemberSample` is what happened between two readings, and
+`MemberSeries` makes it. The *sampler* is balsadm itself: after each reading, it times a few requests of its own.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,9 @@ _WATCHERS: Final = "etcd_debugging_mvcc_watcher_total"
 _KEPT_ENTRIES: Final = 5000
 """What etcd keeps of its log after a snapshot. From 3.6 on, it takes one in memory every 100 entries."""
 _ENTRY_BYTES: Final = 150
+"""The assumed memory of a log entry, without the key and value of a put."""
 _SNAPSHOT_MESSAGE_BYTES: Final = 32 << 10
+"""The size of a message in a snapshot stream. A backup's download is subtracted from the clients' traffic."""
 _IDLE_LINK_BYTES_PER_S: Final = 20
 """Above a link's own keep-alive messages, and below raft's heartbeats."""
 
@@ -47,17 +53,19 @@ class Reading:
     """The sampler's calls after it read the metrics, by method."""
 
     def gauge(self, name: str) -> int:
+        """Return a gauge or a counter as an integer; 0 if the member lacks it."""
         return int(self.metrics.value(name) or 0)
 
     def log_bytes(self, snapshot_index: int | None) -> int | None:
         """An estimate of the Raft log in memory. `snapshot_index` is that of the newest .snap file, if it is known."""
         budgets = self.metrics.by_label("balsad_memory_budget_used_bytes", "budget")
-        if budgets:
+        if budgets:  # balsad reports the size itself
             return int(budgets.get("raft_log", 0))
         committed = self.gauge("etcd_server_proposals_committed_total")
         entries = _KEPT_ENTRIES
         versions = self.metrics.by_label("etcd_server_version", "server_version")
         is_before_3_6 = any(re.match(r"3\.[0-5]\.", version) for version in versions)
+        # Before 3.6, the log also has all entries since the last snapshot on disk.
         if is_before_3_6:
             if snapshot_index is None:
                 return None
@@ -75,6 +83,7 @@ class MemberSeries:
     def __init__(self, name: str, host: str = "") -> None:
         self._name, self._host = name, host
         self._last: Reading | None = None
+        # The last known round trip to each peer, by ID, and how long the present WAL sync has been stalled.
         self._round_trips_s: dict[str, float] = {}
         self._stalled_s = 0.0
         self.calls: dict[str, MethodCalls] = {}
@@ -103,6 +112,7 @@ class MemberSeries:
         calls = change.by_label("grpc_server_started_total", "grpc_method")
         snapshot_messages = change.by_label("grpc_server_msg_sent_total", "grpc_method").get("Snapshot", 0)
         sent_bytes = change.count("etcd_network_client_grpc_sent_bytes_total")
+        # The sampler made its requests after the earlier reading, so they fall into this interval.
         self.calls = count_calls(before.metrics, reading.metrics, before.own_calls)
         granted = reading.gauge("etcd_debugging_lease_granted_total")
         own_reads = before.own_calls.get("Range", 0)
@@ -130,6 +140,7 @@ class MemberSeries:
             leases_granted=change.count("etcd_debugging_lease_granted_total"),
             leases_renewed=change.count("etcd_debugging_lease_renewed_total"),
             leases_expired=change.count("etcd_debugging_server_lease_expired_total"),
+            # A linearizable read takes longer than a status request by its wait for the quorum.
             quorum_waits=Latency.of(max(0.0, read_s - status_s) for read_s, status_s in reading.probes_s),
             slow_statuses=sum(status_s > SLOW_PROBE_S for _, status_s in reading.probes_s),
             slow_watchers=change.lowest("etcd_debugging_mvcc_slow_watcher_total"),
@@ -170,6 +181,7 @@ class _Change:
         self.seconds = after.at - before.at
 
     def count(self, name: str) -> int:
+        """Return how much a counter has grown."""
         return max(0, self._after.gauge(name) - self._before.gauge(name))
 
     def lowest(self, name: str) -> int:
@@ -177,11 +189,16 @@ class _Change:
         return min(self._before.gauge(name), self._after.gauge(name))
 
     def by_label(self, name: str, label: str) -> dict[str, float]:
+        """Return how much a counter has grown, for each value of a label."""
         old = self._before.metrics.sums_by_label(name, label)
         return {key: value - old.get(key, 0) for key, value in self._after.metrics.sums_by_label(name, label).items()}
 
     def new_watches(self) -> int:
-        """A watch has its own stream, or shares one and is created and canceled by a request each."""
+        """Estimate how many watches were created.
+
+        A watch may have a stream of its own. On a shared stream, the requests are the creations plus the cancellations,
+        and the growth is the creations minus the cancellations. So half their sum is the creations.
+        """
         streams = self.by_label("grpc_server_started_total", "grpc_method").get("Watch", 0)
         requests = self.by_label("grpc_server_msg_received_total", "grpc_method").get("Watch", 0)
         growth = self._after.gauge(_WATCHERS) - self._before.gauge(_WATCHERS)
@@ -200,6 +217,7 @@ class _Change:
         return Latency(buckets, after.total(f"{name}_sum") - before.total(f"{name}_sum"))
 
     def round_trips_s(self) -> dict[str, float]:
+        """Return the mean round trip to each peer that was measured in this interval, by member ID."""
         sums, counts = self.by_label(f"{_ROUND_TRIP}_sum", "To"), self.by_label(f"{_ROUND_TRIP}_count", "To")
         return {peer: sums.get(peer, 0.0) / count for peer, count in counts.items() if count > 0}
 
@@ -211,6 +229,7 @@ class _Change:
         So the member keeps its leader and receives messages, unlike one that is partitioned; and it does not respond to
         them, unlike one that is busy applying. A sole member can only be recognized by its waiting proposals.
         """
+        # A sync has finished, or the member had no leader in one of the readings.
         if self.count(f"{_SYNC}_count") or not self.lowest("etcd_server_has_leader"):
             return False
         received = self.by_label("etcd_network_peer_received_bytes_total", "From").values()
@@ -219,5 +238,5 @@ class _Change:
             is_busy = is_defragmenting or self.count("etcd_server_proposals_applied_total")
             return bool(self.lowest(_PENDING)) and not is_busy
         sent = self.by_label("etcd_network_peer_sent_bytes_total", "To").values()
-        is_mute = max(sent, default=0) < _IDLE_LINK_BYTES_PER_S * self.seconds
+        is_mute = max(sent, default=0) < _IDLE_LINK_BYTES_PER_S * self.seconds  # it sends no raft messages
         return self._after.is_blocked and any(received) and is_mute

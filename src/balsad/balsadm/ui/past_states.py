@@ -1,11 +1,15 @@
 """Opens earlier states of the keys, named as for `--at`, and keeps their db files open while they are being viewed.
 
-Each open file has a stable name, which the links of a page use:
+A *state* is the keys at one revision. The parameter `when` names one, but a name such as `2h` means another state at
+each request. So each state also gets a *stable name*, which the links of a page use. Only stable names hit the cache:
 
     requested            stable name
     backup:latest        backup:20270105T120000Z@4711     resolved again for every request
-    2h, or a revision    the same, or a revision of the running cluster, which needs no file
+    2h, or a revision    4711                             if the running cluster still has it, which needs no file
+                         backup:20270105T120000Z@4711     otherwise
     file:snap.db         file:/srv/snap.db                opened again if the file has changed
+
+The *source* is the part before the `@`. A db file also has the history, so it serves earlier revisions of its source.
 """
 
 from __future__ import annotations
@@ -43,11 +47,15 @@ class _OpenFile:
     state: FileState
     """The state that `stable_name` means."""
     notes: Sequence[Note]
+    """The messages that say where the state is from, for the page."""
     resources: ExitStack
+    """Closing it closes the file and all its states."""
     is_unchanged: Callable[[], bool]
+    """Returns False once the source on disk differs from what was opened."""
     earlier_states: dict[int, FileState] = field(default_factory=dict)
     """By revision."""
     idle_timer: asyncio.TimerHandle | None = None
+    """Closes the file after IDLE_S without use."""
 
     @property
     def source_name(self) -> str:
@@ -78,6 +86,7 @@ class PastStates:
         return await asyncio.shield(self._open(when, about))
 
     async def _open(self, when: str, about: bytes) -> OpenedState:
+        """Return the state from a cached file, or open it and cache its file. One request at a time does that."""
         if when.startswith(FILE) and when != FILE:
             when = FILE + os.path.abspath(when.removeprefix(FILE))
         async with self._lock:
@@ -85,18 +94,20 @@ class PastStates:
                 self._mark_used(file)
                 return await self._select_state(file, when)
             opened = await asyncio.to_thread(self._open_uncached, when, about)
-            if isinstance(opened, OpenedState):
+            if isinstance(opened, OpenedState):  # a state of the running cluster: there is no file to cache
                 return opened
             self._mark_used(opened)
             return OpenedState(opened.state, opened.notes, opened.stable_name, opened.is_unchanged)
 
     def _find_cached(self, when: str) -> _OpenFile | None:
+        """Close the files whose source has changed, and return the most recently used one that has the state `when`."""
         for file in self._files:
             if not file.is_unchanged():
                 self._close_file(file)
         return next((file for file in reversed(self._files) if file.has_state(when)), None)
 
     async def _select_state(self, file: _OpenFile, when: str) -> OpenedState:
+        """Return the file's own state, or the earlier revision that `when` names, which is opened once and kept."""
         _, revision = split_point(when)
         if revision is None or when == file.stable_name:
             return OpenedState(file.state, file.notes, when, file.is_unchanged)
@@ -107,24 +118,33 @@ class PastStates:
     def _open_earlier(self, file: _OpenFile, revision: int) -> FileState:
         """Open an earlier revision in an open file. Blocks."""
         state = file.resources.enter_context(closing(file.state.earlier(revision)))
+        # A db file has no times, so the time of the revision is looked up in the backup target.
         if file.source_name.startswith(BACKUP):
             with closing(SilentContext(self._context)) as silent:
                 try:
                     state.time_s = time_of_stored(silent.sources, file.source_name.removeprefix(BACKUP), revision)
-                except Problem as problem:  # the command would refuse this point, but it can be viewed
+                except Problem as problem:
+                    # A command would refuse this point. The UI still shows it, with the problem as its `defect`.
                     state.defect, state.time_s = problem, None
         return state
 
     def _open_uncached(self, when: str, about: bytes) -> _OpenFile | OpenedState:
-        """Open a file, or a state of the running cluster, which needs none. Blocks."""
+        """Open a file, or a state of the running cluster, which needs none. Blocks.
+
+        `state_in` is the code behind `--at`, and reports through a command's output. A `SilentContext` collects that
+        output instead of printing it: its notes, and in `result['backup']` the backup that it has chosen.
+        """
         is_unchanged = _change_detector(when)  # before the file is read, so that no change is missed
         with closing(SilentContext(self._context)) as silent, ExitStack() as resources:
             state = state_in(resources, silent.sources, when, about)
+            # The silent context is about to close, so a live state must use the UI's own client.
             if isinstance(state, LiveState):
                 return OpenedState(state.through(self._client), silent.output.notes, str(state.revision))
             assert isinstance(state, FileState)
+            # Queries of the file block, so they run in a thread, one at a time.
             state.offload = partial(_run_in_thread, asyncio.Lock())
             stable_name = when if when.startswith(FILE) else f"{BACKUP}{silent.output.result['backup']}"
+            # `pop_all` hands the open resources to the cache, so that this block does not close them.
             return _OpenFile(stable_name, state, silent.output.notes, resources.pop_all(), is_unchanged)
         raise AssertionError("neither context manager suppresses an error")
 

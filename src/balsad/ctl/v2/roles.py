@@ -16,6 +16,7 @@ def _path(name: str) -> str:
 
 
 def _role_json(name: str, change: str = "") -> str:
+    """The body of a PUT. `change` is a further JSON field, "grant" or "revoke", with its leading comma."""
     return f'{{"role":{go_json.quote(name)},"permissions":{{"kv":{{"read":null,"write":null}}}}{change}}}'
 
 
@@ -30,6 +31,7 @@ def list_all(session: Session) -> None:
 
 
 def add(session: Session) -> None:
+    """`role add NAME`. `made=True` accepts the status 201 Created as a success too."""
     endpoints, name = named(session, "role name")
     deadline = session.deadline()
     try:
@@ -49,6 +51,7 @@ def remove(session: Session) -> None:
 
 
 def _patterns(role: dict[str, Any], kind: str) -> list[str]:
+    """The key patterns of a role for one `kind` of access, "read" or "write". The server sends null for none."""
     patterns = role.get("permissions", {}).get("kv", {}).get(kind)
     return patterns if isinstance(patterns, list) else []
 
@@ -64,6 +67,10 @@ def get(session: Session) -> None:
 
 
 def _grant_or_revoke(session: Session, action: str) -> None:
+    """Change the access of a role to --path. `action` is "grant" or "revoke", and names the JSON field.
+
+    The role is read first, only to tell the user if nothing has changed.
+    """
     flags = session.flags
     path = flags.text("path")
     if not path:

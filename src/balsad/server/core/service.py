@@ -2,6 +2,14 @@
 
 A method responds at once, or later through its Call or callback, when the entry is applied or a quorum has confirmed
 the read.
+
+    put, txn, large_txn   `_propose_plain`: the client's bytes go into the log unchanged (the fast path)
+    other writes          `submit`: the decoded request is encoded again
+
+A `Pending(id, call, callback, field, request)` is a proposal that waits for its result; its ID is 0 until it is
+proposed. `mixed_cluster` has the checks that are needed only because other members may run real etcd. A *hazard* is a
+feature of a txn that endangers such members (`kv/hazards.py`). An alarm is *suspended* while it is raised, but the
+applier does not enforce it because not all members would. Requests are then checked here, before they are proposed.
 """
 
 from __future__ import annotations
@@ -46,6 +54,7 @@ if TYPE_CHECKING:
     from balsad.server.transport.call import Call
 
 LARGE: Final = 65536
+"""The size in bytes from which a put counts as large."""
 LARGE_KEPT_MAX: Final = 16
 """While fewer requests wait, a large put keeps a second copy of its value, so that it is not read again."""
 _PUT_FIELD: Final = b"\x22"
@@ -55,6 +64,7 @@ _TXN_FIELD: Final = b"\x32"
 log = logging.getLogger(__name__)
 
 _POSITIVE: Final = (1 << 63) - 1
+"""The mask that makes a request ID a positive 64-bit lease ID."""
 
 
 class Service:
@@ -100,9 +110,10 @@ class Service:
         `request` is an Operation. Under that type mypyc would take the tuple apart, and make a new one to keep.
         """
         size = len(raw)  # more than that of key and value
+        # The first test is a cheap upper bound. Only near the quota is the exact cost computed, and the call refused.
         if KEY_COST + size < self._quota.bytes_left or self._fits_quota(put_cost(request), call):
-            # A put that is not kept is read again from its entry. A follower reads every put from the entry that its
-            # leader sends back.
+            # The leader *keeps* the decoded request for the applier. Otherwise the applier reads it from the entry, as
+            # a follower always does, because its entry comes back from the leader.
             driver = self.driver
             is_kept = driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX)
             kept = request if is_kept else None
@@ -113,6 +124,8 @@ class Service:
         if request.cost >= self._quota.bytes_left and not self._fits_quota(request.cost, call):
             return
         pending = Pending(0, call, None, PLAIN_TXN, request)
+        # Only a txn that has ranges or is not flat (as with nested txns) can have hazards. With authentication, a
+        # denied range is a danger too. A member without peers needs neither check.
         may_have_hazards = request.has_ranges or not request.is_flat
         if (may_have_hazards or self._auth.enabled) and not self._cluster.is_alone:
             hazards = find_hazards(request) if may_have_hazards else 0
@@ -131,6 +144,7 @@ class Service:
         It is safe if it has no `hazards` and its user certainly may read its ranges. Any other txn goes through
         `mixed_cluster` first, if there may be such members.
         """
+        # `known` returns the user if it is cached, and otherwise None.
         who = None if hazards else self.access.known(call.headers, call.certificate_name)
         if who is not None and self.driver.applier.auth.may_read_ranges(who, pending.request):
             call.user = who.username
@@ -141,10 +155,15 @@ class Service:
             self._propose_plain(_TXN_FIELD, raw, pending)
 
     def _propose_checked_txn(self, pending: Pending, raw: bytes, who: Identity) -> None:
+        """Propose a txn after `mixed_cluster` has accepted it, with the bytes and the user that it has passed back."""
         self._propose_plain(_TXN_FIELD, raw, pending, who)
 
     def _propose_plain(self, tag: bytes, raw: bytes, pending: Pending, who: Identity | None = None) -> None:
-        """Propose a request by its bytes, `raw`, in the name of the call's user."""
+        """Propose a request by its bytes, `raw`, in the name of the call's user. `tag` is the request's protobuf tag.
+
+        `who` is that user, if the caller knows it. If the user cannot be identified at once, this method is called
+        again with it.
+        """
         if self._auth.enabled and who is None:
             call = pending.call
             assert call is not None

@@ -8,6 +8,12 @@ The index identifies the rows, so the work depends on what is removed, not on wh
 kept. `scheduledCompactRev` is written at the start, `finishedCompactRev` at the end;
 a restart in between resumes the compaction.
 
+A *row* is one revision in the db file. Its name is (main, sub): the transaction's revision, and the change's number in
+it. The index yields revisions by key, but rows are deleted by revision. To avoid one huge sort, step 2 files them into
+*groups* of neighbouring revisions, and step 3 sorts one group at a time:
+
+    index --_forget--> `_gone` --_group--> `_rows` --_delete--> `_sorted` --> deleted from the backend
+
 Source: etcd server/mvcc kvstore_compaction.go.
 """
 
@@ -23,12 +29,12 @@ if TYPE_CHECKING:
     from balsad.server.mvcc.hash import HashJob, HashResult
     from balsad.server.mvcc.store import Store
 
-# Main revisions in a group of rows, and sub revisions, as one transaction may have very many. Rows are sorted group by
-# group, never all at once.
+# A group spans 2**_GROUP_BITS main revisions and 2**_GROUP_SUB_BITS sub revisions, as one transaction may have very
+# many. The low _SUB_BITS bits of a group's number are for the sub part, so groups are ordered by their main part first.
 _GROUP_BITS: Final = 5
 _GROUP_SUB_BITS: Final = 10
 _SUB_BITS: Final = 32
-# Keys, or revisions, of one step in the index: dropping one there takes about a fifth of deleting a row.
+# A batch in the index handles this many times as many items as a batch of rows: each takes about a fifth as long.
 _KEYS_PER_ROW: Final = 4
 
 
@@ -83,9 +89,9 @@ class CompactionJob:
         """Do one batch; True once this compaction is finished."""
         if self.finished:
             return True
-        first = self._store.compactions[0]
+        first = self._store.compactions[0]  # the oldest unfinished job, which may be this one
         if any(job.read_at < first.revision for job in self._store.range_jobs):
-            return False  # they scan the index, without waiting for a client
+            return False  # a sliced read still needs older revisions; it ends soon, because it waits for no client
         watchers = self._store.watchers
         # Lagging watchers, and large revisions that are being sent, may still need the old revisions. Help them to
         # advance instead of deleting.
@@ -112,6 +118,7 @@ class CompactionJob:
             self._finish()
 
     def _begin(self) -> None:
+        """Advance the hash if one is wanted. Once that is done, count the keys, which starts the work on the index."""
         if self._hash is not None and not self._hash.step():
             return
         self._keys_left = len(self._store.index.history)
@@ -119,10 +126,12 @@ class CompactionJob:
     def _forget(self) -> None:
         """Drop one batch of revisions from the index, and note their rows for `_delete`."""
         index = self._store.index
-        left = self._store.compaction_batch * _KEYS_PER_ROW
+        left = self._store.compaction_batch * _KEYS_PER_ROW  # the work that this batch may still do
         if self._gone:
             left -= self._group(self._gone, left)
         if left > 0 and self._keys_left:
+            # The dropped revisions come in two parts. `earlier` has those of all keys but the last, and fits this
+            # batch. Those of the last key may be very many, so what does not fit stays in `_gone`.
             key_count, earlier, self._gone = index.compact_oldest(self.revision, self._keys_left, left)
             self._keys_left -= key_count
             left -= self._group(earlier, left)
@@ -138,10 +147,10 @@ class CompactionJob:
         self.grouped += len(metas)
         for meta in metas:
             main, sub, _, version = meta
-            at = main >> _GROUP_BITS << _SUB_BITS | sub >> _GROUP_SUB_BITS
-            group = rows.get(at)
+            number = main >> _GROUP_BITS << _SUB_BITS | sub >> _GROUP_SUB_BITS
+            group = rows.get(number)
             if group is None:
-                group = rows[at] = array("q")
+                group = rows[number] = array("q")
             group.append(main)
             tombstone_bit = 0 if version else 1
             group.append(sub << 1 | tombstone_bit)
@@ -157,6 +166,7 @@ class CompactionJob:
                 self._sorted = sorted(zip(group[::2], group[1::2], strict=True), reverse=True)
             batch = self._sorted[-left:]
             del self._sorted[-left:]
+            # `sub` still has the tombstone bit. The row of a tombstone has a "t" after its revision.
             for main, sub in reversed(batch):
                 key = revision_key(main, sub >> 1)
                 backend.delete(KEY_BUCKET, key + b"t" if sub & 1 else key)
@@ -164,6 +174,7 @@ class CompactionJob:
             self.deleted += len(batch)
 
     def _finish(self) -> None:
+        """Record in the db that the compaction is complete, and publish its hash."""
         self._store.backend.put(META_BUCKET, FINISHED_COMPACT_KEY, revision_key(self.revision, 0))
         self.finished = True
         if self._hash is not None:

@@ -2,6 +2,15 @@
 
 A watch reports neither grants nor revocations, so the archiver stores a list of all leases now and then (a
 `LeaseList`). The leases are those of the last list or full backup before the point, corrected by the restored keys.
+
+A *point* is the revision to restore. Its *chain* is a full backup (the *base*) and the *segments*, files of recorded
+changes, that lead to it; `point.stored` has all files of its timeline. A list was read at `time_ms`, while the cluster
+had a revision from `first` to `last`. Lists and bases are ordered by `position`: the revision, and then the time.
+
+    read_lists, nearest_lists   find the lists just before and after the point
+    read_lease_use              finds which leases have keys in the restored db
+    choose_leases               combines both
+    find_ttls                   searches further files for the TTLs that are still unknown
 """
 
 from __future__ import annotations
@@ -27,7 +36,7 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.storage.bolt.tree import View
 
 _LATE_SEGMENTS: Final = 3
-"""A TTL whose request failed is stored with one of the next segments."""
+"""How many further segments are searched for a TTL. If its request failed, the archiver stores it with a later one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +56,7 @@ def read_lease_use(view: View, after_revision: int) -> LeaseUse:
         kv = decode(KeyValue, value)
         previous = leased.pop(kv.key, 0)
         # A row's name begins with its revision, in eight bytes. That of a deletion is longer than that of a put.
-        if len(name) == PUT_BYTES:
+        if len(name) == PUT_BYTES:  # a put, which shows that the key's previous lease had not ended
             deleted.discard(previous)
             if kv.lease:
                 leased[kv.key] = kv.lease
@@ -66,16 +75,19 @@ class NearestLists:
 
     @property
     def ttls(self) -> dict[int, int]:
+        """The TTLs of both lists by lease ID. The earlier list wins."""
         return {**(self.after.ttls if self.after else {}), **(self.before.ttls if self.before else {})}
 
 
 def read_lists(store: ChangeStore, point: RestorePoint, on_unreadable: Callable[[str], None]) -> Iterator[LeaseList]:
     """The lists in the segment that has a point's revision, and in its neighbours."""
+    # The last two segments of the chain, the one that has the point's revision, and the one that has the next revision.
+    # `following(segments, r)` lists the consecutive segments from revision r + 1 on.
     segments = {*point.chain.segments[-2:], *following(point.stored.usable_segments, point.revision - 1)[:1]}
     segments.update(following(point.stored.usable_segments, point.revision)[:1])
     for segment in sorted(segments):
         if segment.last <= point.chain.base.revision <= point.revision:
-            continue  # The full backup is nearer.
+            continue  # The base is between this segment and the point, so it has newer leases.
         try:
             yield from lease_lists(store.read(segment))
         except UNREADABLE:
@@ -86,11 +98,14 @@ def nearest_lists(lists: Iterable[LeaseList], chain: Chain, time_ms: int | None)
     """The lists just before and after a point. Without a time, the last list of the chain's revision counts."""
     before, after, base = None, None, chain.base
     for listed in lists:
+        # `chain.revision` is the point's. A list that may have been read on either side of it is not used.
         if listed.last <= chain.revision and (time_ms is None or listed.time_ms <= time_ms):
             if before is None or listed.position >= before.position:
                 before = listed
         elif listed.first >= chain.revision and (after is None or listed.position < after.position):
             after = listed
+    # A base may also be after the point. If it is before the point and not older than the list, its leases count
+    # instead.
     is_base_before = base.revision <= chain.revision and (time_ms is None or base.time_ms <= time_ms)
     if before is not None and is_base_before and before.position <= (base.revision, base.time_ms):
         before = None
@@ -108,19 +123,21 @@ def choose_leases(built: Mapping[int, int], use: LeaseUse, lists: NearestLists) 
     if lists.before is not None:
         known = leases | lists.ttls
         leases = {lease: known[lease] for lease in known if lease in use.attached or lease in lists.before.ttls}
-    # A lease without keys has ended, unless the next list still has it. It is then added if it is missing.
-    survivors = lists.after.ttls if lists.after else {}
-    ended = (use.emptied & leases.keys()) - survivors.keys()
-    leases = {lease: survivors[lease] for lease in use.emptied & survivors.keys()} | leases
+    # A lease that has lost its last key has ended, unless the list after the point still has it.
+    listed_later = lists.after.ttls if lists.after else {}
+    ended = (use.emptied & leases.keys()) - listed_later.keys()
+    # Such a lease that the later list has was alive at the point: add it if it is missing.
+    leases = {lease: listed_later[lease] for lease in use.emptied & listed_later.keys()} | leases
     return {lease: ttl_s for lease, ttl_s in leases.items() if lease not in ended}, ended
 
 
 def find_ttls(
     archive: Archive, store: ChangeStore, point: RestorePoint, identities: Sequence[Any], leases: Set[int], path: str
 ) -> dict[int, int]:
-    """The TTLs of `leases` in the files next to a point's chain. `path` is for a temporary file.
+    """Search for the TTLs of `leases`: in the segments from the point on, then in the other full backup next to it.
 
-    An unreadable file is skipped: the keys do not depend on it, and the caller reports what remains unknown.
+    `identities` are the keys that decrypt that backup, and `path` is where it is stored temporarily. An unreadable file
+    is skipped: the keys do not depend on it, and the caller reports what remains unknown.
     """
     ttls: dict[int, int] = {}
     for segment in following(point.stored.usable_segments, point.revision - 1)[: 1 + _LATE_SEGMENTS]:

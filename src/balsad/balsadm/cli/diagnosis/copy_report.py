@@ -3,6 +3,10 @@
 The *current* data is the copy with which the cluster would continue. The *choices* are the copies between which the
 operator must decide. A `Comparison` of a copy with the current data has two `Side`s, each with what only it has:
 `theirs` is the copy's, and `ours` the current data's. See survey/readings/copies.py.
+
+A copy is *continued* if a later copy has the same history (`continued_by` names it). Only that later one is described.
+A copy is CONTAINED if it has no key that the cluster has lost; it may still differ in deletions, values or users.
+`Brief` items appear only in the short output, `Detail` items only in the verbose one, and all others in both.
 """
 
 from __future__ import annotations
@@ -39,17 +43,27 @@ def note_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
     for name, count in facts.discarded_writes.items():
         output.note_once("copy.discarded", name=name, count=count)
     for copy in facts.copies:
+        # The copy was found, but its comparison has failed.
         if copy.unknown is not None:
             output.note_once("copy.skipped", name=copy.name, reason=copy.unknown.reason)
     for unread in facts.unread:
+        # A place could not be searched for copies. `note_replaced_data` has covered data that a repair has replaced.
         if unread.source == "copies" and not unread.is_replaced_data:
             output.note_once("copy.skipped", name=unread.about, reason=unread.reason)
+    # These need no decision any more, and so were not compared.
     if settled := [copy.name for copy in facts.copies if copy.is_settled and copy.comparison is None]:
         output.note_detail("copy.settled", names=", ".join(settled))
 
 
 def describe_copies(copies: Sequence[DataCopy], choices: Sequence[DataCopy]) -> list[Item]:
-    """Say what only each of the `choices` has. Briefly, only the best copy of each history is named."""
+    """Say what only each of the `choices` has. `copies` are all copies, among them the current data.
+
+        no choices              only what a contained copy of another history has lost, if anything
+        none was compared       their names and revisions, or nothing if a comparison has failed
+        otherwise               the keys that only each has, and the other differences of the best one
+
+    `choices` are in order, the best first.
+    """
     current = _current(copies)
     if not choices:
         return _superseded(copies, current)
@@ -77,6 +91,7 @@ def describe_copies(copies: Sequence[DataCopy], choices: Sequence[DataCopy]) -> 
 
 
 def _current(copies: Sequence[DataCopy]) -> str:
+    """Return the name of the current data; empty if no copy is that."""
     return next((copy.name for copy in copies if copy.relation is Relation.CURRENT), "")
 
 
@@ -86,7 +101,10 @@ def _compared(copies: Sequence[DataCopy]) -> dict[str, Comparison]:
 
 
 def _sides(copies: Sequence[DataCopy], current: str) -> dict[str, Side]:
-    """Each copy is compared with the current data, whose own side refers to the best of them."""
+    """Return by name what only each compared copy has.
+
+    The current data has one side in each comparison. It gets that from its comparison with the best copy.
+    """
     compared = _compared(copies)
     sides = {name: comparison.theirs for name, comparison in compared.items()}
     if compared:
@@ -131,6 +149,7 @@ def _key_cells(copy: DataCopy, side: Side | None) -> tuple[str, str | Note]:
 
 
 def _fields(copy: DataCopy, side: Side | None) -> dict[str, object]:
+    """Return a copy's JSON object, with the counts and prefixes of its own keys if it has a side."""
     fields = {**copy.fields, "owner": copy.owner, "continued_by": copy.continued_by}
     if copy.judgement is not None:
         fields["judgement"] = copy.judgement.value
@@ -142,9 +161,13 @@ def _fields(copy: DataCopy, side: Side | None) -> dict[str, object]:
 
 
 def _differences(name: str, current: str, comparison: Comparison) -> Iterator[Item]:
-    """Yield the differences other than own keys: conflicts, v2 keys, deletions, and users and roles."""
+    """Yield the differences other than own keys: conflicts, v2 keys, deletions, and users and roles.
+
+    `name` is the copy that was compared with `current`. Each side's differences are reported in turn.
+    """
 
     def about(text_id: str, keys: Sequence[bytes], name: str, other: str) -> Iterator[Item]:
+        """Yield the text for one kind of difference in `keys`: a brief count, and the list as details."""
         names = {"name": name, "other": other}
         if (tally := KeyTally.of(keys, comparison.leased)).count:
             yield Brief(Indented(Note(text_id, {**names, **tally.fields})))
@@ -173,7 +196,7 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
         if copy.relation is not Relation.CONTAINED or copy.comparison is None or copy.continued_by:
             continue
         theirs = copy.comparison.theirs
-        if theirs.users is None or theirs.roles is None:
+        if theirs.users is None or theirs.roles is None:  # they could not be compared
             uncompared.append(copy.name)
         elif count := _count_users_and_roles(theirs):
             output.note_once("copy.users", name=copy.name, count=count)
@@ -182,7 +205,11 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
 
 
 def _superseded(copies: Sequence[DataCopy], current: str) -> list[Item]:
-    """State the lost deletions and overwritten values of another history, which are no reason for a choice."""
+    """Describe the first copy that needs no choice, but has deletions or values that the current data lacks.
+
+    A copy that may just be an earlier state of the current data is skipped, because its differences are no loss. So is
+    one whose differences would appear only in the verbose output.
+    """
     for copy in copies:
         if copy.relation is Relation.CONTAINED and copy.comparison and not copy.comparison.theirs.may_be_earlier_state:
             differences = list(_differences(copy.name, current, copy.comparison))

@@ -1,6 +1,17 @@
 """The note of `doctor` and `recover` on keys that only a copy has, although nothing proves that they were lost.
 
 It advises `diff`, which shows the keys and then the command that brings them back.
+
+A *copy* is other data of the cluster, such as an old directory or a snapshot. The survey describes each one:
+
+    is_possible_loss   it has keys that the cluster has either lost or deleted; this gets the note, and blocks nothing
+    needs_decision     it has, or may have, lost writes, on which the operator must decide; another report covers it
+    continued_by       a later copy has the same history, and is reported in its place
+    is_settled         other data was chosen, or it is too old to matter; it gets no note
+    is_marked          the operator has merged or declined this very copy
+
+The *dismissal* is `recover --from MEMBER`, which chooses the cluster's present data, and so settles the copies.
+One run may survey several times. So each function first *withdraws* the advice that an earlier survey has given.
 """
 
 from __future__ import annotations
@@ -23,10 +34,12 @@ def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
     dismissal = _dismissal_command(copies)
     _withdraw_earlier_notes(output, copies, dismissal)
 
+    # The last copy of each history, unless it no longer matters.
     undecided = [copy for copy in copies if not copy.continued_by and not copy.is_settled]
     losses = [copy for copy in undecided if copy.is_possible_loss]
     if losses:
         output.result["possible_losses"] = [_as_result(output, copy) for copy in losses]
+    # A copy gets no note of its own if another has its keys too.
     for copy in with_distinct_keys(losses):
         output.show(_describe_loss(copy))
     for copy in filter(_was_compared_without_log, undecided):
@@ -67,6 +80,8 @@ def _withdraw_earlier_notes(output: Output, copies: Sequence[DataCopy], dismissa
     """Remove what an earlier survey of this run has noted. A repair or a choice may have outdated it."""
     output.result.pop("possible_losses", None)
     for copy in copies:
+        # These copies may have got the advice to run `diff`: they are a possible loss, or were one until they were
+        # marked.
         if copy.is_possible_loss or copy.is_marked:
             output.withdraw(_diff_command(copy))
     has_operator_chosen = any(copy.is_marked for copy in copies)
@@ -80,6 +95,7 @@ def _was_compared_without_log(copy: DataCopy) -> bool:
 
 
 def _describe_loss(copy: DataCopy) -> Report:
+    """Build the note for one copy: the `diff` command as a next step, and the list of its keys for --verbose."""
     fields = {"name": copy.name, **KeyTally.of(copy.own_keys).fields}
     listing = list_keys(Note("copy.only", fields), KeyList.of(copy.own_keys))
     step = NextStep(Note("copy.unproven", fields), _diff_command(copy), can_wait=True)
@@ -87,5 +103,6 @@ def _describe_loss(copy: DataCopy) -> Report:
 
 
 def _as_result(output: Output, copy: DataCopy) -> dict[str, object]:
+    """Return one element of `result.possible_losses`."""
     keys = KeyList.of(copy.own_keys).as_result()
     return {**copy.fields, "keys": keys, "command": output.advice(_diff_command(copy))}

@@ -1,4 +1,9 @@
-"""`recover quorum`, `recover reset` and `recover data`, and the files that they and `restore` write for --print."""
+"""The commands `recover quorum`, `recover reset` and `recover data`, which rebuild a cluster from one source of data.
+
+The *source* is a member, a file or a backup. Normally `rebuild_cluster` does the work on the hosts. With `--print DIR`,
+no host is changed: `print_hosts` writes an archive of new data and a script for each member, which the operator runs by
+hand. `restore` shares that function and the other public helpers.
+"""
 
 from __future__ import annotations
 
@@ -46,18 +51,22 @@ from balsad.balsadm.texts import Note
 
 
 def quorum(context: Context) -> None:
+    """`recover quorum`: rebuild a cluster that has lost its majority."""
     _rebuild(context, RecoverQuorum)
 
 
 def reset(context: Context) -> None:
+    """`recover reset`: rebuild the cluster, even if it has a quorum."""
     _rebuild(context, Reset)
 
 
 def data(context: Context) -> None:
+    """`recover data`: rebuild the cluster from what can be salvaged of a damaged member's data."""
     _rebuild(context, SalvageData)
 
 
 def _rebuild(context: Context, kind: type[Rebuild]) -> None:
+    """Run the rebuild of this kind and say what it means for the backups, or only write the files for --print."""
     refuse_empty(context, "from", "only", "members", "print")
     action = action_of_flags(context, kind, context.flags.text("from"))
     if context.flag("print"):
@@ -65,13 +74,14 @@ def _rebuild(context: Context, kind: type[Rebuild]) -> None:
         return
     began = time.time()
     origin = rebuild_cluster(launcher(context), action)
-    if origin.is_member:
+    if origin.is_member:  # the data is a member's own, not that of a file or a backup
         say_backups(context, began)
     else:
         advise_protection(context, origin)
 
 
 def action_of_flags(context: Context, kind: type[Rebuild], source: str) -> Rebuild:
+    """Build the action for `source` with the values of --gone and --members."""
     return kind(source, gone=tuple(context.flags.texts("gone")), members=tuple(context.flags.texts("members")))
 
 
@@ -86,6 +96,7 @@ def advise_protection(context: Context, origin: RestoreOrigin) -> None:
 
 
 def members_flag(context: Context) -> Membership:
+    """Parse --members. The result has no members if the flag is absent."""
     return parse_members(context.flags.texts("members"))
 
 
@@ -93,25 +104,33 @@ def members_flag(context: Context) -> Membership:
 
 
 def _print_rebuild(context: Context, action: Rebuild) -> None:
+    """Handle --print: check that the rebuild is allowed, open the source that --from names, and write the files."""
     if not action.source:
         raise Problem("print-without-source", code=USAGE)
-    make_runner(context)  # so that a refusal names the next commands
+    make_runner(context)  # only for its side effect: a refusal below then names the commands to run next
     cluster = connect(context.session, may_be_down=True)
-    if action.needs_outage:
+    if action.needs_outage:  # `quorum` and `data` must not replace a cluster that has a quorum
         refuse_serving(context.session, cluster)
     with opened_copy(context.sources, action.source) as source:
         print_hosts(context, source)
 
 
 def _members_to_print(context: Context, cluster: ClusterClient | None, path: str) -> Membership:
-    """The cluster's members, which may have changed since the backup; for another cluster's data, its own members."""
+    """Choose the member list of the new cluster if --members is absent. `path` is the source's db file.
+
+    It is the cluster's current list, which may have changed since the backup. If that is unknown, or the source is
+    another cluster's, it is the list that is saved in the source.
+    """
     saved = members_of_source(context, path)
     current = _current_members(context.session, cluster)
     if current is None:
         return saved
+    # The source is this cluster's if both lists share a member ID, or a *place*: a name with its peer URLs.
     shared_ids = {member.id for member in current.members if member.id} & {member.id for member in saved.members}
     if not (shared_ids or current.places & saved.places):
         return saved
+    # Leave out the members that have never started, and so have no name, and zombies: removed ones that are still
+    # listed.
     _, zombies = members_and_zombies(path)
     zombie_ids = {member.id for member in zombies}
     started = (member for member in current.members if member.name and member.id not in zombie_ids)
@@ -120,6 +139,7 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
 
 def _current_members(session: ClusterSession, cluster: ClusterClient | None) -> Membership | None:
     """Return the newest member list that is reported or recorded. It reads no host."""
+    # Of the recorded lists, only those with the cluster file's ID count; all do if it has no ID.
     recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
     responses = [] if cluster is None else cluster.memberships([*session.connection.endpoints, *session.other_urls])
     return newest([*responses, *recorded[-1:]], session.recorded_id)
@@ -143,7 +163,10 @@ def known_revision(context: Context, cluster: ClusterClient | None, source: Open
 
 
 def _can_start_with_v2(cluster: ClusterClient | None, hosts: list[MemberHost]) -> bool:
-    """Whether the members can start with v2 keys, judged by those that respond and the hosts that were inspected."""
+    """Whether the members can start with v2 keys, judged by those that respond and the hosts that were inspected.
+
+    v2 keys are those of etcd's old API, which are stored outside the db file.
+    """
     versions = []
     with suppress(Problem):
         members = [] if cluster is None else cluster.probe_if_up()
@@ -155,7 +178,8 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     """--print: write a script and an archive for each member, with which the operator restores its host by hand."""
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
-    # `named` is the list of --members, `known` the full list of members, and `wanted` the names to write for.
+    # Choose the members. `named` is the list of --members, and `known` is the full list. `wanted` are the names that
+    # remain after --only and --gone.
     named = members_flag(context)
     stamp, cluster = new_stamp(), named_cluster(context)
     known = named if named.members else _members_to_print(context, cluster, source.path)
@@ -163,17 +187,21 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
         raise Problem("folder-not-empty", code=USAGE, path=directory)
-    if context.flags.on("dry-run"):  # a new directory needs no confirmation
+    # `confirm` is called only to show the plan of a dry run and end it. Writing a new directory needs no confirmation.
+    if context.flags.on("dry-run"):
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
+    # The new data gets a revision above this one, so that clients never see the revision go back.
     reached = known_revision(context, cluster, source)
+    # `auth` has the cluster's users if the source would disable its authentication; otherwise it is None.
     v2, auth = source.read_v2(), auth_to_keep(source.path, cluster, (), context.backups)
     if v2.saved and not _can_start_with_v2(cluster, hosts):
         context.output.find("v2-stored-only", about=source.name)
         v2 = V2State()
     with prepared_source(source.path, source.name) as prepared:
-        # Adapt the source's leases, and keep authentication enabled if the cluster has it, before packing the data.
+        # `prepared` is a db file that may be edited. `leases` decides which of the source's keys with leases are kept,
+        # and is None with --restore-leases, which keeps all. `added` are the cluster's keys that the db lacks.
         leases = old_leases(context, cluster, source, is_deferred=True)
         added = () if leases is None else leases.apply(prepared)
         v2 = v2 if leases is None else leases.apply_v2(v2)

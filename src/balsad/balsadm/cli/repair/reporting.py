@@ -19,7 +19,18 @@ from balsad.balsadm.texts import Note
 def say_backups(context: Context, began: float) -> None:
     """Say whether backups still work after a repair that started at the time `began`.
 
-    Another host's guard counts only if it has reported since then: that host may be the lost one.
+    The evidence is the backup jobs that are installed on this machine, and the status records that guards write to the
+    backup target. Of several guards, the *active* one takes the backups. The first matching row is reported:
+
+        no job and no target is configured                             unknown
+        the target cannot be read                                      unread
+        the active guard is alive, has no error, and has our cluster   work
+        this machine has jobs, and none is broken                      installed
+        there is an active guard, but it is not confirmed              unconfirmed
+        only guards that are not active are running                    interrupted
+        anything else                                                  unknown
+
+    Another host's guard counts as alive only if it has reported since `began`: that host may be the lost one.
     """
     output, cluster = context.output, context.session.connection.cluster
     if output.format == "json":
@@ -37,10 +48,11 @@ def say_backups(context: Context, began: float) -> None:
         catalog = load_catalog(archive)  # lists the target
         records = read_guards(archive.target, cluster.name, archive.items)
         guards = [guard for guard in records if guard.role == Role.ACTIVE]
-        cluster_id = context.session.cluster_id() if guards else ""
+        cluster_id = context.session.cluster_id() if guards else ""  # the ID after the repair
     except Problem as problem:
         advise_status("recover.backups-unread", reason=output.text.reason(problem.id, problem.facts))
         return
+    # The active guard that has reported last. `is_here` says that it runs on this machine now.
     guard = max(guards, key=lambda record: record.time, default=None)
     is_here = guard is not None and guard.host == socket.gethostname() and guard.is_running(time.time())
     # A guard records no ID if its cluster file has none. The newest timeline then shows which cluster it backs up.

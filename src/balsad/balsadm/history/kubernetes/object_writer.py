@@ -1,7 +1,12 @@
 """Writes Kubernetes objects while the controllers run, and checks that they stay. All functions raise RequestError.
 
-A family (object_order.py) is one transaction. In two cases, an object is first written *detached*, without its owner
-references, and gets them a moment later:
+An object *needs* others, such as its owner, without which the controllers would delete or replace it. Objects that need
+each other form a *family*, which is one transaction. object_order.py groups the families into *rounds*, which are
+written in order. A *page* is the families of a round that are loaded and written concurrently. An object is *skipped*
+if a client has changed it since the plan, and *stranded* if an object that it needs is skipped or gone. A *claim* is a
+PersistentVolumeClaim, a *definition* is a CustomResourceDefinition, and a *step* is the `KeyWrite` of one object.
+
+In two cases, an object is first written *detached*, without its owner references. `_attach` adds them after the round:
 
     its owner has an owner     The garbage collector watches each kind separately. If it sees a claim first, it examines
                                the StatefulSet, and may remember that the owner of that was deleted.
@@ -72,7 +77,8 @@ class ObjectWriter:
         self._writer = writer
         self._client = writer.client
         self._layout = plan.layout
-        # The orphans lose their owner references for good, because Kubernetes does not serve their owner's kind.
+        # `_objects` has the planned objects by key. `_orphans` are the keys of those that lose their owner references
+        # for good, because Kubernetes does not serve their owner's kind.
         self._objects, self._orphans = plan.objects, plan.unserved.keys()
         self._outcome = writer.outcome
         self._skipped: set[bytes] = set()
@@ -85,12 +91,12 @@ class ObjectWriter:
     async def write(self, load: Loader) -> None:
         """Write round by round. Between rounds, wait for the controllers if needed, and attach the detached objects."""
         rounds = write_order(self._objects)
-        needed = {need.key for obj in self._objects.values() for need in obj.needs if need.is_owner}
+        owner_keys = {need.key for obj in self._objects.values() for need in obj.needs if need.is_owner}
         for families in rounds:
             for page in self._pages(families):
                 if not self._writer.is_stopping:
                     await self._write_page(page, load)
-            must_be_seen = any(self._must_be_seen(key, needed) for family in families for key in family)
+            must_be_seen = any(self._must_be_seen(key, owner_keys) for family in families for key in family)
             if self._detached or (must_be_seen and families is not rounds[-1]):
                 await self._wait_for_controllers(_NOTICE_S)
             while self._detached:
@@ -109,8 +115,12 @@ class ObjectWriter:
         await sleep(loop, max(0.0, due - loop.time()))
 
     async def verify(self) -> None:
-        """Read the objects again, except those that controllers replace or that were already terminating."""
+        """Read the objects again, except those that controllers replace or that were already terminating.
+
+        An object that is gone, is terminating, or has another UID by now is added to `outcome.vanished`.
+        """
         written = self._outcome.written.intersection(self._objects) - self._terminating
+        # `_pages` takes families, so each key becomes a family of one.
         expected = [[key] for key in sorted(written) if not self._layout.is_maintained(key)]
         if expected:
             await self._wait_for_controllers(_REACTION_S)
@@ -125,13 +135,18 @@ class ObjectWriter:
         return links is None or (not links.is_terminating and self._objects[kv.key].uid in (None, links.uid))
 
     def _must_be_seen(self, key: bytes, owners: set[bytes]) -> bool:
-        """Whether the controllers must see an object before the next round. `owners` are the keys that own others."""
+        """Whether the controllers must see an object before the next round. `owners` are the keys that own others.
+
+        That applies to a definition, whose custom resources follow; to an owner that has an owner itself; and to an
+        encrypted object other than a Secret, because it may have an owner that cannot be seen.
+        """
         obj = self._objects[key]
         may_have_hidden_owner = not obj.is_readable and obj.directory != "secrets"
         return obj.directory == DEFINITIONS or may_have_hidden_owner or (obj.has_owner and key in owners)
 
     async def _write_family(self, steps: Sequence[KeyWrite]) -> None:
         """Write a family in one transaction. If that fails, retry without the changed objects, or else one by one."""
+        # Each failed attempt removes at least one object. If none has changed, the transaction was too large.
         while steps := self._without_stranded(steps):
             with_owned_owner = {step.key for step in steps if self._has_owned_owner(step.key, steps)}
             if await self._commit(steps, detached=with_owned_owner):
@@ -141,7 +156,10 @@ class ObjectWriter:
                 return
 
     def _has_owned_owner(self, key: bytes, family: Sequence[KeyWrite]) -> bool:
-        """Whether the first row of the table above applies to an object of this family."""
+        """Whether an object must be detached because one of its planned owners has an owner itself.
+
+        That is never needed in a family of one.
+        """
         return len(family) > 1 and any(self._objects[owner].has_owner for owner in planned_owners(self._objects, key))
 
     async def _write_one_by_one(self, steps: Sequence[KeyWrite]) -> None:
@@ -172,7 +190,10 @@ class ObjectWriter:
         return True
 
     def _live_needs(self, steps: Sequence[KeyWrite]) -> dict[bytes, int]:
-        """The create revisions of the objects that the cluster must still have."""
+        """Return the create revision, by key, of each object that the steps need and that is already in the cluster.
+
+        The transaction requires these revisions, so it fails if such an object was deleted or recreated since the plan.
+        """
         needs = (need for step in steps for need in self._objects[step.key].needs)
         return {need.key: need.create_revision for need in needs if need.create_revision is not None}
 
@@ -182,6 +203,7 @@ class ObjectWriter:
         kvs = await self._read(sorted({*needs, *(step.key for step in steps)}))
         gone = {key for key, revision in needs.items() if key not in kvs or kvs[key].create_revision != revision}
         for step in steps:
+            # The object itself has changed since the plan; or else an object that it needs may be gone.
             if step.guard != (kvs[step.key].mod_revision if step.key in kvs else 0):
                 self._skip([step.key])
             elif lacking := gone.intersection(self._live_needs([step])):
@@ -194,6 +216,7 @@ class ObjectWriter:
         self._strand(find_stranded(unwritten, self._skipped))
 
     def _without_stranded(self, steps: Sequence[KeyWrite]) -> list[KeyWrite]:
+        """Strand the objects that need a skipped one, and return the steps that remain to be written."""
         self._strand_dependents(steps)
         return [step for step in steps if step.key not in self._skipped]
 
@@ -210,7 +233,11 @@ class ObjectWriter:
         self._outcome.stranded.update(item for item in stranded.items() if not self._is_replaceable(item[0]))
 
     def _is_replaceable(self, key: bytes) -> bool:
-        """Whether a controller creates it as soon as its owner is back, and so may have been faster."""
+        """Whether skipping an object is harmless, so that it is reported as `replaced` instead of as a gap.
+
+        That holds for an event, and for a missing object such as a pod, which a controller creates as soon as its owner
+        is back, and so may have created first.
+        """
         obj = self._objects[key]
         if obj.directory == EVENTS:  # they are only reports, which controllers keep counting up
             return True
@@ -218,19 +245,23 @@ class ObjectWriter:
         return obj.is_missing and has_controller and self._layout.is_maintained(key)
 
     async def _attach(self, step: KeyWrite) -> None:
-        """Give a detached object its old value. Controllers may have written its status meanwhile."""
+        """Write a detached object again, with its owner references.
+
+        Controllers may have written its status meanwhile, so each attempt reads the object for a new guard.
+        """
         owners = planned_owners(self._objects, step.key)
         for _ in range(_ATTACH_TRIES):
             kvs = await self._read([step.key, *owners])
             if step.key not in kvs or not self._is_restored(kvs[step.key]):
                 return  # `verify` reports it
             if not all(key in kvs and key not in self._skipped for key in owners):
-                return  # it is safer without an owner
+                return  # an owner is missing, and a reference to it would get the object deleted
             if not await self._writer.write([replace(step, guard=kvs[step.key].mod_revision)]):
                 return  # it was written: `write` returns the keys that had changed
         self._outcome.changed.append(step.key)
 
     async def _read(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
+        """Read the present values of the keys. Missing keys are left out."""
         return await (await LiveState.at(self._client, keys[0])).load(keys)
 
     async def _wait_for_controllers(self, seconds: float) -> None:
@@ -239,7 +270,7 @@ class ObjectWriter:
             await sleep(self._client.loop, seconds)
 
     def _pages(self, families: Sequence[list[bytes]]) -> Iterator[list[list[bytes]]]:
-        """As many families as are held in memory, and written concurrently."""
+        """Split families into pages. A page ends once it has CONCURRENT_WRITES families or TXN_BYTES of values."""
         page: list[list[bytes]] = []
         size_bytes = 0
         for family in families:

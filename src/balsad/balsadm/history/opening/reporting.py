@@ -1,4 +1,10 @@
-"""What a command says about a restore point: what was requested, what is delivered, and what comes after it."""
+"""What a command says about a restore point: what was requested, what is delivered, and what comes after it.
+
+A `Request` names a backup, a revision or a time; with none, it means `latest`. The `ExactPoint` is the state that was
+found. Its `stored` is its *timeline*, one unbroken history in the backup target, and its `evidence` says why it is the
+requested one: END means that it is the timeline's last state. `add_note` always prints, and `note_detail` only with
+--verbose.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +38,7 @@ def record_request(output: Reporter, request: Request) -> None:
 
 
 def record_delivery(output: Reporter, history: ClusterHistory, point: ExactPoint) -> None:
+    """Add the delivered point to the JSON output."""
     fields = {"timeline": point.stored.label, "revision": point.revision, "backup": point.chain.users_base.name}
     if point.time_ms:
         fields["time"] = time_text(point.time_ms, exact=True)
@@ -39,7 +46,10 @@ def record_delivery(output: Reporter, history: ClusterHistory, point: ExactPoint
 
 
 def describe_point(output: Reporter, request: Request, point: ExactPoint) -> str:
-    """For the plan of a restore."""
+    """Return the source's name for the plan of a restore.
+
+    It has the revision and the timeline only with --verbose, or if a revision was requested.
+    """
     if request.time_ms is not None:
         requested = format_local_time(request.time_ms / 1000)
     else:
@@ -71,6 +81,7 @@ def report_point(output: Reporter, history: ClusterHistory, request: Request, po
 
 def _report_later_changes(output: Reporter, request: Request, point: ExactPoint) -> None:
     """Say which stored revisions follow the point, or that none does."""
+    # `end` is the last point that can be restored. The cluster may have `reached` more, if stored changes were lost.
     end = furthest(point.stored)
     if end is not None and point.revision < end.revision:
         note = output.add_note if request.time_ms is None else output.note_detail  # the operator has chosen that time
@@ -88,15 +99,17 @@ def report_choice(output: Reporter, history: ClusterHistory, request: Request, p
     stored, base, current = point.stored, point.chain.base, history.timelines[-1]
     if any(backup.name == base.name and backup.state == "failed" for backup in stored.backups):
         output.add_note("restore.backup-failed-verification", name=base.name)
+    # The rest explains the automatic choice for `latest`.
     if point.evidence is not Evidence.END or request.timeline:
         return
-    if stored is not current:
+    if stored is not current:  # the newest timeline was skipped
         is_restored = current.timeline.is_restored
         output.add_note(
             "restore.timeline-restored" if is_restored else "restore.empty-timeline-skipped", timeline=current.label
         )
-    elif not stored.backups[0].is_usable:
+    elif not stored.backups[0].is_usable:  # the newest full backup was skipped
         output.add_note("restore.other-base", name=stored.backups[0].name, other=base.name)
+    # An earlier timeline with a higher revision may have the data that the user is looking for.
     previous = last_stored(history.timelines[: history.timelines.index(stored)])
     if previous is not None and point.revision < previous.revision:
         fields = {"previous": previous.stored.label, "previous_revision": previous.revision}

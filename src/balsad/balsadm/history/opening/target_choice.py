@@ -9,6 +9,11 @@
 
 They are tried in the order of the cluster file, and the resolver decides within each. So only one is downloaded from,
 unless it turns out to be damaged. If none serves the request, the refusal offers the nearest point of any target.
+
+A *target* is a place with backups. A cluster may have a second one, the *copy*: `settings.for_copy()` is None without
+it, and `is_copy` marks it. A *timeline* is one unbroken history in a target. It is *abandoned* if another target shows
+that its revision numbers were used again. A cluster is *emptied* if it has lost its data and continued.
+A `Refusal` may offer an *alternative*: the nearest point that can be restored, which the user must then name.
 """
 
 from __future__ import annotations
@@ -63,12 +68,17 @@ def from_best_target(
     request: Request,
     use: Callable[[TargetHistory, Request], T],
 ) -> T:
-    """The result of `use` for the first target that serves a request. Raises Problem, Refusal."""
+    """The result of `use` for the first target that serves a request. Raises Problem, Refusal.
+
+    `use` reads the point from one target. If it raises Problem, the next target is tried.
+    """
+    # With one target, there is no choice. `named` is the backup that the request names, possibly by a prefix.
     if settings.for_copy() is None:
         (only,) = targets.readable
         return use(only, replace(request, backup=only.named.name if only.named else ""))
     candidates = _candidates(targets.readable, request)
     if _is_end(request):
+        # A target whose end is unknown may have newer data. A restore is then refused, and a mere read gets a note.
         unknown = _unknown_ends(targets)
         if unknown and request.needs_all_targets:
             _refuse_unknown_end(output, candidates, unknown)
@@ -105,7 +115,7 @@ def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Can
         is_outdated = target.is_behind(newest) and (_is_end(request) or _has_other_history(target, newest, request))
         candidates.append(_Candidate(target, request, is_outdated))
     if (time_ms := request.time_ms) is not None:
-        # A target that ends before the time would first wait for its archiver.
+        # Try a target last if it is behind and ends before the time, because it would first wait for its archiver.
         candidates.sort(
             key=lambda candidate: candidate.target.is_behind(newest) and _ends_before(candidate.target, time_ms)
         )
@@ -114,16 +124,18 @@ def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Can
 
 def _has_other_history(target: TargetHistory, newest: TargetHistory, request: Request) -> bool:
     """Whether a target that is behind `newest` may have other data under the requested revision or time."""
-    if not target.history.timelines:
+    if not target.history.timelines:  # it has nothing of this cluster
         return True
     if is_of_other_cluster(target.settings, target.history):
         return not is_of_other_cluster(newest.settings, newest.history)
     stored = latest_timeline(target.history)
+    # An abandoned timeline is still right for a time within it. Its revision numbers may have been used again.
     is_ambiguous = request.time_ms is None or _ends_before(target, request.time_ms)
     return is_ambiguous and is_abandoned(stored, newest.history)
 
 
 def _ends_before(target: TargetHistory, time_ms: int) -> bool:
+    """Whether all that a target has stored is older than this time."""
     return all(stored.last_time_ms < time_ms for stored in target.history.timelines)
 
 
@@ -134,6 +146,7 @@ def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candid
         assert first is not None and target.named is not None
         manifest, wanted = target.named.manifest, first.manifest
         if (manifest.name, manifest.cluster, manifest.cluster_id) == (wanted.name, wanted.cluster, wanted.cluster_id):
+            # Its backup of that name has another revision. That matters only if the name alone selects the point.
             is_other_point = manifest.revision != wanted.revision and not request.revision and request.time_ms is None
             candidates.append(_Candidate(target, replace(request, backup=manifest.name), is_other_point))
     return candidates
@@ -162,7 +175,10 @@ def _by_timeline(targets: Sequence[TargetHistory], request: Request) -> list[_Ca
 
 
 def _refuse_emptied(candidate: _Candidate, candidates: Sequence[_Candidate]) -> None:
-    """Raises Refusal if only another target shows that the cluster had more data before it was emptied."""
+    """Raise another target's refusal if only that one shows that the cluster had more data before it was emptied.
+
+    Otherwise `latest` from `candidate` would silently restore the emptied cluster.
+    """
     for other in candidates:
         outcome = _outcome(other.target, other.request)
         if other is candidate or not isinstance(outcome, EmptiedClusterError) or outcome.alternative is None:
@@ -189,7 +205,11 @@ def _outcome(target: TargetHistory, request: Request) -> RestorePoint | Problem:
 
 
 def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: dict[str, Problem]) -> Problem:
-    """The refusal that loses least. The other targets are mentioned with their own reasons."""
+    """Choose what to raise after all targets have failed: the problem whose alternative has the highest revision.
+
+    `problems` are by URL, and the others among them become notes. A target that was not tried because it is behind may
+    supply a better alternative.
+    """
     tried = [problems[candidate.target.url] for candidate in candidates if not candidate.is_outdated]
     best = max(tried, key=_offered_revision)
     for url, problem in problems.items():
@@ -232,6 +252,8 @@ def _nearer_point(outdated: _Candidate, candidates: Sequence[_Candidate], refusa
         return None
     stored = target.history.find(request.timeline) if request.timeline else latest_timeline(target.history)
     point = furthest(stored)
+    # For an emptied cluster, offer this target's last point before that, if it shows one. Otherwise, never replace an
+    # alternative by the end of an abandoned timeline.
     if isinstance(refusal, EmptiedClusterError):
         outcome = _outcome(target, request)
         point = outcome.alternative if isinstance(outcome, EmptiedClusterError) else point

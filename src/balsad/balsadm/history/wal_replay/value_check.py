@@ -7,6 +7,12 @@ failed or was compacted. A row without a put is older than the log, or damaged:
     rows     a=1   b=2   c=9         d=4        a=1 is older than the log; c=9 is damaged, and was c=3
 
 Only the current row of a key is reported, because a new cluster drops the history.
+
+The puts are numbered in the order of the log; that number is a *position*. Rows and puts are compared by *fingerprint*:
+the checksums and sizes of key and value. `SAME_KEY` and `SAME_VALUE` are the slices of it that stay equal if only the
+value, or only the key, is damaged. A row with an equal put is a *match*, and any other is a *miss*. The *place* of a
+miss is the puts between those of the nearest older and the nearest newer match: above, c=3 and b=7 for the row c=9.
+`puts.find(part, start, end)` returns the last position in `range(start, end)` with that part, or -1.
 """
 
 from __future__ import annotations
@@ -33,11 +39,11 @@ from balsad.server.storage.bolt.page import LEAF, decode_leaf
 from balsad.server.storage.bolt.tree import View
 
 _MATCHES_FOR_PROOF: Final = 8
-"""A row from before the log can equal a failed put. So many of them in the right order do not."""
+"""This many older matches prove that the log covers a row. Fewer could be old rows that happen to equal failed puts."""
 _FLAGS_AT: Final = 8
 """The offset of the page type in a bbolt page."""
 _MISSES_MAX: Final = 64
-"""After so many rows in a row that resemble no put, the rest is older than the log."""
+"""After this many misses without a successful put of their key, and no match, the rest is older than the log."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +52,7 @@ class SuspectRow:
 
     row: bytes
     is_damaged: bool
-    """False if failed puts could also explain it."""
+    """True if the damage is certain. False if the row is only doubtful, because failed puts could also explain it."""
     original: LoggedPut | None = None
     """The put that has written it, if only one can have."""
 
@@ -66,6 +72,7 @@ class _Miss:
     newer_matches: int
     """How many newer rows have their put."""
     start: int = 0
+    """One after the position of the nearest older match; 0 if there is none."""
 
 
 def suspect_rows(view: View, index: int, puts: LoggedPuts) -> list[SuspectRow]:
@@ -109,6 +116,7 @@ class _Comparison:
 
     def _align(self) -> list[_Miss]:
         """Give each row the newest put that is left and equals it. Returns the rows for which that fails."""
+        # `end` is the position of the latest match. Older rows can only match the puts before it.
         puts, end = self._puts, self._applied
         misses: list[_Miss] = []
         unbounded: list[_Miss] = []  # the misses whose `start` is set by the next match
@@ -121,17 +129,20 @@ class _Comparison:
             key = stored.key
             row_fingerprint = fingerprint(key, stored.value)
             position = puts.find(row_fingerprint, 0, end)
+            # A put with `ignore_value` logs no value, so it matches any row of its key.
             if puts.has_kept_values:
                 position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
             if position < end - 1:  # no put matches, or the match would skip newer puts
                 similar = puts.find(row_fingerprint[SAME_KEY], position + 1, end)
-                # Damage can also turn a value into an earlier one of its key.
+                # `similar` is a skipped put of the same key. If that has certainly succeeded, the match is false:
+                # damage has turned the value into an earlier one of its key.
                 if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
                     miss = _Miss(row, key, row_fingerprint, end, self._matches)
                     misses.append(miss)
                     unbounded.append(miss)
                     unlike_rows += similar < 0 or not self._has_succeeded(puts[similar])
                     continue
+            # The row matches the put at `position`, which is also the lower bound for the misses since the last match.
             while unbounded:
                 unbounded.pop().start = position + 1
             end, unlike_rows = position, 0
@@ -139,29 +150,41 @@ class _Comparison:
         return misses
 
     def _judge(self, miss: _Miss) -> SuspectRow | None:
-        """Decide whether a row without a put is damaged. None if it resembles no put, and may be older than the log."""
+        """Classify a miss as damaged, as doubtful (`is_damaged=False`), or as harmless (None).
+
+        It is damaged if the log must have written this row, but has other content at its place. It is harmless if it
+        may simply be older than the log.
+        """
         puts = self._puts
+        # The puts at its place that differ from the row only in the value, and only in the key.
         same_key, same_value = self._similar(miss, SAME_KEY), self._similar(miss, SAME_VALUE)
         # Enough older rows have their puts to prove that the log covers this row.
-        is_surrounded = self._matches - miss.newer_matches >= _MATCHES_FOR_PROOF
+        is_covered = self._matches - miss.newer_matches >= _MATCHES_FOR_PROOF
         is_logged = puts.find(miss.fingerprint, 0, puts.count) >= 0
-        # Without any common write, the db and the log are of different histories.
+        # No damage is provable if an equal put exists elsewhere in the log, or if no row matches at all, in which case
+        # the db and the log are of different histories.
         if is_logged or not self._matches:
             return SuspectRow(row=miss.row, is_damaged=False) if same_key else None
+        # A put of this key has certainly written a row here, with another value.
         if same_key and self._has_succeeded(same_key[0]):
             return SuspectRow(row=miss.row, is_damaged=True, original=same_key[0])
-        # The last rows may have other keys because they are of another history.
-        has_matches_on_both_sides = is_surrounded and miss.newer_matches
-        if has_matches_on_both_sides or (same_key and (is_surrounded or self._follows_success(miss))):
+        # The log covers the row, so one of the puts at its place must have written it. A row that is newer than all
+        # matches also needs a put of its key as evidence, because the last rows may be of another history.
+        has_matches_on_both_sides = is_covered and miss.newer_matches
+        if has_matches_on_both_sides or (same_key and (is_covered or self._follows_success(miss))):
             candidates = same_key or same_value
             return SuspectRow(row=miss.row, is_damaged=True, original=candidates[0] if len(candidates) == 1 else None)
+        # Weaker evidence makes the row doubtful. An equal value counts only if the db was never compacted.
         is_between_matches = miss.start > 0
         if same_key or is_between_matches or (same_value and not compacted_revision(self._view)):
             return SuspectRow(row=miss.row, is_damaged=False)
         return None
 
     def _similar(self, miss: _Miss, part: slice) -> list[LoggedPut]:
-        """The newest put at the row's place that has this part of its fingerprint, and one more that differs."""
+        """Return up to two different puts at the row's place that share `part` of its fingerprint, the newest first.
+
+        Two are enough to show that the original is ambiguous.
+        """
         by_fingerprint: dict[bytes, LoggedPut] = {}
         end = miss.end
         while len(by_fingerprint) < 2:
@@ -173,7 +196,10 @@ class _Comparison:
         return list(by_fingerprint.values())
 
     def _has_succeeded(self, put: LoggedPut) -> bool:
-        """Whether the put is certain to have written a row."""
+        """Whether the put is certain to have written a row.
+
+        That holds if it depends on no condition or lease, and no alarm or permission can have rejected it.
+        """
         return put.is_unconditional and put.entry_index > self._may_reject_until
 
     def _follows_success(self, miss: _Miss) -> bool:
@@ -192,6 +218,7 @@ def _newest_rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
     pages = [bucket.root]
     while pages:
         page_id = pages.pop()
+        # A small bucket has the root 0: its only leaf is stored inline.
         page = view.page(page_id) if bucket.root else bucket.inline
         if page[_FLAGS_AT] != LEAF:
             pages += view.branch(page_id).pages

@@ -9,7 +9,8 @@ The guards also make it safe to repeat a transaction, because at most one attemp
     none, or no leader      the transaction is sent again; its keys are *unconfirmed* until a response arrives
     NOSPACE                 the keys are read back, because etcd applies the request that raises the alarm
 
-All methods raise RequestError, and Problem.
+A *step* is one `KeyWrite`, and a *batch* is the steps of one transaction. To *read back* is to search the cluster's
+history for a revision at which the keys are as the batch leaves them. All methods raise RequestError, and Problem.
 """
 
 from __future__ import annotations
@@ -52,10 +53,12 @@ class KeyWrite:
 
     key: bytes
     guard: int
+    """The `mod_revision` that the key had when it was read."""
     request: PutRequest | DeleteRangeRequest
 
     @property
     def size(self) -> int:
+        """The approximate bytes in a transaction, which has the key twice: in the guard and in the request."""
         return 2 * len(self.key) + len(self.value)
 
     @property
@@ -91,8 +94,9 @@ class Outcome:
     """Of the transactions that are known to have succeeded."""
     changed: list[bytes] = field(default_factory=list)
     """The keys that were skipped, because clients have changed them since the plan."""
+    # Only object_writer.py fills the remaining fields, with the keys of Kubernetes objects.
     stranded: dict[bytes, bytes] = field(default_factory=dict)
-    """The objects that were skipped because of another one, each with that one."""
+    """Maps each object that was skipped to the missing object that it needs, such as its owner."""
     replaced: list[bytes] = field(default_factory=list)
     """The objects that were skipped, but that controllers create by themselves."""
     vanished: list[bytes] = field(default_factory=list)
@@ -115,7 +119,8 @@ class KeyWriter:
         self.client = client
         self.outcome = Outcome()
         self.advance: Advance = int
-        """Receives the size of each transaction that has succeeded."""
+        """The progress callback, which gets the bytes of each successful transaction. The default, `int`, does nothing.
+        """
         self.is_stopping = False
         """Set it, also in a signal handler, to end the writes once the running transactions have responded."""
 
@@ -147,12 +152,14 @@ class KeyWriter:
         return conflicts
 
     async def _write_one(self, step: KeyWrite) -> list[bytes]:
+        """Write one key, like `write`. If the database is full, a deletion is still made, without a transaction."""
         try:
             return await self.write([step])
         except NoSpaceError:
             if not step.is_deletion:
                 raise
         # Before 3.4.20 and 3.5.7, a full etcd fails every transaction, possibly after it has taken effect.
+        # So check the guard with a read, and send a plain delete. If the key is gone already, the loop does not run.
         for kv in (await self.client.kv.get(step.key, keys_only=True, timeout=CALL_S)).kvs:
             if kv.mod_revision != step.guard:
                 return [step.key]
@@ -161,19 +168,26 @@ class KeyWriter:
         return []
 
     async def try_transaction(self, batch: Sequence[KeyWrite], conditions: Sequence[Compare] = ()) -> bool:
-        """Write all steps or none. False if a condition fails, a lease has ended, or the server takes fewer at once."""
+        """Write all steps or none. False if a condition fails, a lease has ended, or the server takes fewer at once.
+
+        `conditions` are checked in addition to the steps' guards. After an error, the keys stay in
+        `outcome.unconfirmed` if an attempt may have been applied.
+        """
         loop, keys = self.client.loop, [step.key for step in batch]
         deadline, is_repeated = loop.time() + RETRY_S, False
         self.outcome.unconfirmed.update(keys)
         while True:
             try:
                 revision = await self._send(batch, conditions)
+                # A guard may have failed only because an earlier attempt, whose response was lost, has succeeded.
                 if revision is None and is_repeated:
                     revision = await self._read_back(batch)
             except NoSpaceError:
                 self._record(batch, await self._read_back(batch))
                 raise
             except (RequestError, Problem) as error:
+                # A refusal is final, and proves that this attempt wrote nothing. It proves nothing about an earlier
+                # attempt, so it clears `unconfirmed` only on the first one.
                 is_refusal = isinstance(error, Problem) or not _has_unknown_result(error)
                 if is_refusal and not is_repeated:
                     self._record(batch, None)
@@ -187,7 +201,7 @@ class KeyWriter:
                 return revision is not None
 
     def _record(self, batch: Sequence[KeyWrite], revision: int | None) -> None:
-        """`revision` is None if the batch is known not to be written."""
+        """Mark a batch as no longer unconfirmed: it was written at `revision`, or not at all if that is None."""
         keys = [step.key for step in batch]
         if revision is not None:
             self.outcome.written.update(keys)
@@ -226,8 +240,11 @@ class KeyWriter:
         now = await LiveState.at(self.client, keys[0])
         present = await now.load(keys)
         produced = [step for step in batch if step.has_produced(present.get(step.key))]
+        # A put whose value is still there has the transaction's revision as its `mod_revision`.
         revisions = {present[step.key].mod_revision for step in produced if not step.is_deletion}
-        if produced and not revisions:  # a deleted key does not show when it was deleted
+        # Only deletions match, and a deleted key has no revision. Search for the last revision at which one of the keys
+        # existed: the next one deleted it. The search begins at its guard, or at the oldest revision that is readable.
+        if produced and not revisions:
             key = produced[0].key
             deleted_at = max(produced[0].guard, await first_revision(self.client, keys[0], now.revision))
             if deleted_at < now.revision:
@@ -235,6 +252,7 @@ class KeyWriter:
                     key, deleted_at, now.revision, lambda kv: kv is not None, keys_only=True
                 )
             revisions = {deleted_at}
+        # A transaction is atomic, so a candidate counts only if the whole batch is in effect at that revision.
         for revision in sorted(revisions):
             past = await LiveState(self.client, revision).load(keys)
             if all(step.has_produced(past.get(step.key)) for step in batch):

@@ -1,4 +1,8 @@
-"""Renews the members' certificates, or installs supplied ones."""
+"""Renews the members' certificates, or installs supplied ones.
+
+Both go through `replace_certificates`. An `Inventory` has all certificate files of the cluster, and a `Replacement` is
+the new content for one. A `Task` names the work, so that a host on which it is impossible can be refused.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from balsad.balsadm.survey.table.actions import RenewCertificates
 
 
 def renew_certificates(launcher: Launcher, action: RenewCertificates) -> None:
+    """`certs renew`: reissue the certificates, or with --within only those that expire that soon."""
     options = renewal_options(launcher.context, action)
     timeout_s = parse_duration(launcher.context.flags.text("timeout"))
     task = Task.RENEW_CA if action.includes_ca else Task.RENEW
@@ -32,8 +37,9 @@ def renew_certificates(launcher: Launcher, action: RenewCertificates) -> None:
 
 
 def renewal_options(context: Context, action: RenewCertificates) -> planning.RenewOptions:
+    """Read the flags of `certs renew`. Raises Problem if they conflict: --csr excludes all others in `given`."""
     flags = context.flags
-    given = {name for name in ("ca", "ca-days", "ca-key", "days", "csr") if flags.flags[name].changed}
+    given = {name for name in ("ca", "ca-days", "ca-key", "days", "csr") if flags.flags[name].changed}  # as typed
     if "csr" in given and len(given) > 1:
         raise Problem("csr-flags", code=USAGE, flag=min(given - {"csr"}))
     if "ca-days" in given and not action.includes_ca:
@@ -57,10 +63,16 @@ def replace_certificates(
     make_goal: Callable[[], CertificatesGoal],
     timeout_s: float,
 ) -> None:
+    """Plan the replacements, have them confirmed, and carry them out. Raises Problem.
+
+    `select` chooses them from the inventory. It runs again when the runner plans a second time under the cluster's
+    lock. `make_goal` returns what must hold at the end. `timeout_s` goes into the plan.
+    """
     context = launcher.context
     may_restart = task is Task.RENEW_CA or context.name == "certs install"
     earlier = interrupted_operation(context.session)
-    # A renewal that restarts no member may run within an interrupted operation, which `within` then names.
+    # An interrupted operation normally blocks a new one. A renewal that restarts no member may still run, if that
+    # operation admits it. `within` is then the ID of that operation, and otherwise empty.
     within = earlier.id if earlier is not None and earlier.admits_renewal and not may_restart else ""
     runner = launcher.make_runner() if within else launcher.start()
     context.output.status("certs.finding-members")
@@ -75,12 +87,13 @@ def replace_certificates(
         )
 
     with runner.prepared(within=within) as journal:
-        if not runner.carry_out(cluster, journal, Renewal, make_plan, make_goal()):
+        if not runner.carry_out(cluster, journal, Renewal, make_plan, make_goal()):  # there was nothing to replace
             context.output.result["files"] = []
             context.output.say("certs.nothing")
 
 
 def editable_inventory(context: Context, cluster: ClusterClient, task: Task) -> Inventory:
+    """Read all certificate files from the members' hosts. Raises Problem if `task` cannot be done there."""
     members = inspect_members(context.session, cluster)
     context.output.status("certs.reading")
     inventory = take_inventory(members, context.session.connection)
@@ -90,10 +103,11 @@ def editable_inventory(context: Context, cluster: ClusterClient, task: Task) -> 
 
 
 def report_failures(context: Context, inventory: Inventory) -> None:
+    """Report each member whose certificate files could not be determined."""
     for member in inventory.members:
         if (problem := inventory.failures.get(member.name)) is None:
             continue
-        if member.installer.owns_files:
+        if member.installer.owns_files:  # a distribution such as k3s manages them
             context.output.find("certs-managed", severity="error", about=member.name, installer=member.installer.value)
         else:
             reason = context.text(f"problem.{problem.id}", **problem.facts)

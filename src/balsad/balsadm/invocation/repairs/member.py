@@ -29,6 +29,10 @@ from balsad.balsadm.texts import Note, Texts
 
 
 def recover_member(launcher: Launcher, action: RecoverMember) -> None:
+    """Plan and carry out the replacement of the member that `action` names.
+
+    `launcher.survey` is set if a diagnosis of the cluster has led here, and None otherwise.
+    """
     context, runner = launcher.context, launcher.start()
     context.session.check_cluster()
     cluster = connect(context.session)
@@ -36,9 +40,12 @@ def recover_member(launcher: Launcher, action: RecoverMember) -> None:
     goal = MemberGoal(member=action.member, peer_url=action.peer_url, script_dir=script_dir)
     probes = _member_probes(launcher)
 
+    # The runner calls this again under the lock, because the cluster may have changed since the first plan.
     def make_plan() -> MemberPlan:
         members = next(probes)
         planner = MemberPlanner(context.session, cluster, context.output, action, members)
+        # `old` is the member to replace. If it is listed (it has an ID) but does not respond, first look for causes
+        # that new data would not cure.
         if planner.old.status is None and planner.old.member.ID:
             refuse_expired_certificates(context, [planner.old])
             report_hidden(context, members)
@@ -75,6 +82,10 @@ def _advise_on_old_program(context: Context, plan: MemberPlan) -> Sequence[Advic
 
 
 def _describe_member(texts: Texts, old: MemberStatus, host: MemberHost) -> list[Item]:
+    """Describe the member to replace: it is not listed yet, or responds, or is silent.
+
+    If a silent one has data but no process, add why it has exited, or else advise simply starting it.
+    """
     if not old.member.ID:
         return [Note("member.new", {"name": old.name})]
     if old.status is not None:
@@ -90,6 +101,7 @@ def _describe_member(texts: Texts, old: MemberStatus, host: MemberHost) -> list[
 
 
 def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
+    """Show the state of the member to replace, and which of the other voters are in the quorum."""
     voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
     context.output.show(
         Report(

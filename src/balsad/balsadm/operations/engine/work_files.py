@@ -15,6 +15,7 @@ from balsad.balsadm.output.reporter import Reporter
 _SECTOR_BYTES: Final = 512
 _SNAPSHOT_HASH_BYTES: Final = 32
 _TAR_END: Final = bytes(2 * tarfile.BLOCKSIZE)
+"""The two blocks of zeros that end a tar archive."""
 
 
 def is_whole_archive(path: str) -> bool:
@@ -24,6 +25,8 @@ def is_whole_archive(path: str) -> bool:
             file = archive.fileobj
             if not archive.getmembers():
                 return False
+            # `offset` is now behind the last member. An archive that is cut between two members lacks only the end
+            # mark.
             file.seek(archive.offset)
             return file.read(-1).startswith(_TAR_END)
     except (FileNotFoundError, EOFError, tarfile.TarError, gzip.BadGzipFile, zlib.error):
@@ -41,6 +44,7 @@ def check_backups(output: Reporter, operation: Operation[Any]) -> None:
     """Refuse to begin the changes for which a lost backup was saved. Once they have begun, they must be finished."""
     journal, steps = operation.journal, operation.steps()
     for number, step in enumerate(steps, 1):
+        # `saves` is the path of the snapshot that a step saves, if any. `steps[number:]` are the steps after it.
         is_saved = step.saves and (step.id in journal.done or os.path.exists(step.saves))
         if is_saved and not _is_whole_snapshot(step.saves):
             if not any(later.id in journal.begun for later in steps[number:]):

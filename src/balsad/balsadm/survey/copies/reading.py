@@ -4,6 +4,12 @@
     with_log                            adds the log of an old directory
     read_keys, read_v2_keys, salvaged   all keys
 
+A *copy* is any set of the cluster's data: that of a server, a snapshot file, or an old `member` directory.
+
+    `DataCopy`      what is reported about it; its `mark` is a fingerprint by which an operator's choice is remembered
+    `DataPosition`  what its db file and its log (the WAL) show: revision, indexes, members, and damage
+    `Sample`        a few of its writes, which are enough to test whether two copies have one history
+
 A *bump* is the amount by which a restore has raised the revision without any write.
 """
 
@@ -67,6 +73,7 @@ class ReadCopy:
 
 
 def name_of_path(host: MemberHost, path: str) -> str:
+    """Return the name by which commands select a file: HOST:PATH, or the plain path on this machine."""
     return f"{host.ssh}:{path}" if host.ssh else path
 
 
@@ -91,20 +98,25 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
             raise UnreadableDb(db_path, "its db file is missing or empty")
     except UnreadableDb as damage:
         copy = DataCopy(kind=kind, name=file.path, written_at=file.written_at)
+        # Only a directory has a log from which to rebuild its db file. That is skipped if its last write is
+        # over a week old.
         if kind is CopyKind.SNAPSHOT or is_leftover(copy, time.time()):
             raise
         return _of_rebuilt_directory(host, file, peers, damage)
+    # A local data directory without members is taken for the result of `etcdctl backup`.
     is_v2_backup = not position.members and not host.ssh and data_dir_of(db_path) is not None
     if not is_v2_backup and peers.isdisjoint(peer_addresses(position.members)):
         return None
-    if kind is CopyKind.SNAPSHOT and position.db_reason:
+    if kind is CopyKind.SNAPSHOT and position.db_reason:  # the reason why the db file is unusable
         raise Problem("system", path=db_path, reason=position.db_reason)
     sample = read_sample(host, db_path)
-    if sample.revision is not None and sample.revision < position.db_revision:  # the bump of a restore is no write
+    # The last write is below the file's revision if a restore has bumped that. Report the revision of the write.
+    if sample.revision is not None and sample.revision < position.db_revision:
         revision = max(sample.revision, EMPTY_REVISION)
         position = replace(position, db_revision=revision, revision=revision)
     copy = replace(
-        _describe(CopyKind.SNAPSHOT, host, file.path, position),  # an unread log is not a damaged one
+        # Describe a directory as a snapshot too: otherwise its log, which is not read yet, would count as missing.
+        _describe(CopyKind.SNAPSHOT, host, file.path, position),
         kind=kind,
         written_at=file.written_at,
         mark=_mark(position, sample),
@@ -144,7 +156,7 @@ def with_log(directory: ReadCopy) -> ReadCopy:
     """Transfer the log of a directory, of which only the db file was read. Raises Problem, OSError."""
     copy = directory.copy
     position = read_stored(directory.host, directory.db_path, f"{copy.path}/wal")
-    if not position.writes:  # keep the revision from which `of_file` has removed a bump
+    if not position.writes:  # the log adds no write, so keep the revision from which `of_file` has removed a bump
         position = replace(position, db_revision=directory.position.db_revision, revision=copy.revision)
     whole = _describe(copy.kind, directory.host, copy.path, position)
     whole = replace(whole, written_at=copy.written_at, mark=copy.mark, is_trusted=copy.is_trusted, owner=copy.owner)
@@ -202,11 +214,12 @@ def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPositio
 def read_keys(read: ReadCopy) -> KeySet:
     """Read all keys of a copy, with its log applied; of damaged files, what is intact. Raises Problem, OSError."""
     copy = read.copy
-    if not read.db_path:
+    if not read.db_path:  # a server's own data
         if not copy.is_damaged and _is_db_file_enough(read):
             with suppress(Problem):  # the log may still rebuild it
                 return read_applied_keys(read.host, read.position)
         return salvage_member_keys(read.host, read.position).keys
+    # A file or an old directory. `read_once` caches its keys under this identity, which changes with the files.
     identity = (copy.name, copy.mark, copy.written_at, read.position.end)
     if _is_db_file_enough(read):
         return read_once(identity, lambda: read_snapshot_keys(read.host.ssh, read.db_path))
@@ -227,7 +240,7 @@ def read_v2_keys(read: ReadCopy) -> V2State:
         return read.packed_v2
     if not read.may_have_v2_keys:
         return V2State()
-    if not read.db_path:
+    if not read.db_path:  # a server's own data
         return read_v2_on_host(read.host)
     with fetched(read.host.ssh, read.copy.path) as member:
         return read_v2(posixpath.dirname(member))
@@ -243,6 +256,7 @@ def salvaged(damaged: ReadCopy) -> tuple[DataCopy, KeySet | None]:
     except DoesNotRestore:
         return replace(damaged.copy, is_unusable=True), None
     missing_count = 0
+    # Count the lost revisions up to the last saved one. They are inclusive ranges, and 0 is an unknown end.
     for first, last in result.loss.revisions:
         is_open_ended = last == 0
         end = result.revision if is_open_ended else min(last, result.revision)

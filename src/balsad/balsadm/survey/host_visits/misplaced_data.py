@@ -26,6 +26,7 @@ from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import DataState, HostEvidence, MisplacedData
 
 _PACKAGE_DIRS: Final = ("/var/lib/etcd/default", "/var/lib/etcd/default.etcd")
+"""Where the packages of Linux distributions keep the data."""
 
 
 def find_misplaced_data(
@@ -53,6 +54,8 @@ def find_misplaced_data(
     for path in nearby_data_dirs(host, *paths_by_setting.values(), *_PACKAGE_DIRS):
         if not _has_own_data(check, member, replace(host, data_dir=path, wal_dir="")):
             continue
+        # Say why the member looks elsewhere: `data-dir` is "set" to another path, or a "misspelled" setting has this
+        # path. `places` says where those settings are written. Without any, the cause is "unlocated".
         if values.get("data-dir"):
             cause, names = "set", ["data-dir"]
         else:
@@ -64,6 +67,7 @@ def find_misplaced_data(
 
 def _has_own_data(check: DataCheck, member: MemberFacts, host: MemberHost) -> bool:
     """Whether the WAL has this member's ID, and nothing that was read shows damage."""
+    # The server is a stand-in, which only passes the directory.
     if member_id_in_wal(machine_of(host), EtcdServer(name="", endpoints=(), data_dir=host.data_dir)) != member.id:
         return False
     if check.depth.is_thorough:

@@ -2,6 +2,9 @@
 
 Each key is read at the revision of its write. If that is compacted, the key's present version can still contradict it.
 For example, version 3 at revision 40 cannot have become version 9 at revision 42.
+
+Each write gets a `Match`: SAME if the member has this very write, DIFFERENT if it cannot have had it, and otherwise
+UNKNOWN. A write may be a deletion. `summarize` combines them into the result for the sample, a `Sampled`.
 """
 
 from __future__ import annotations
@@ -17,7 +20,10 @@ from balsad.server.proto.kv_pb2 import KeyValue
 
 
 async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> Sampled:
-    """Look up a sample through the API of a member that has reached its revisions. Raises RequestError."""
+    """Look up a sample through the API of a member that has reached its revisions. Raises RequestError.
+
+    The result has `lacks_every_key` if it is UNKNOWN, and no key of a compacted write has existed ever since.
+    """
 
     async def get(key: bytes, revision: int = 0) -> ServedKey | None:
         response = await client.kv.get(key, revision=revision, serializable=True, timeout=timeout_s)
@@ -42,6 +48,8 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
 def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:
     """Compare a write with the key that the member had at that revision."""
     if is_deletion(write):
+        # A key that was created before the deletion and still exists contradicts it. A missing key proves nothing: it
+        # may never have existed there.
         has_outlived_it = served is not None and served.create_revision < write.mod_revision
         return Match.DIFFERENT if has_outlived_it else Match.UNKNOWN
     if served is None:
@@ -52,9 +60,12 @@ def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:
 
 def _match_present_version(write: KeyValue, present: ServedKey) -> Match:
     """Compare a compacted write with a key that has existed ever since."""
+    # A key that has not changed since is as it was at that revision. And any key that has existed ever since
+    # contradicts a deletion.
     if is_deletion(write) or present.mod_revision <= write.mod_revision:
         return _match_at_its_revision(write, present)
-    # Each new version needs a revision.
+    # The key has changed since. That fits the write only if the key has the same creation and a higher version, and
+    # enough revisions have passed: each new version needs one.
     new_versions = present.version - write.version
     new_revisions = present.mod_revision - write.mod_revision
     may_follow = present.create_revision == write.create_revision and 0 < new_versions <= new_revisions

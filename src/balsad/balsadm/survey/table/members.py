@@ -5,6 +5,10 @@ Each rule takes the result of a survey and the operator's flags (`Case`), and yi
     repaired_by(action, ...)       `balsadm recover` runs the action
     offered(action, ...)           it first asks what no survey can know, such as whether a member is needed
     Situation(id, names, command)  without an `action`, the operator must run the command
+
+`id` selects the message and `facts` fill it; the fact `variant` selects another wording. `otherwise` is an alternative
+command, and `action.line` is the command line of an action. `case.having(condition)` lists the members in a condition.
+`case.answers` has the operator's flags: `gone` are the members declared lost for good, `addresses` their new hosts.
 """
 
 from __future__ import annotations
@@ -62,13 +66,21 @@ def nospace_alarm(case: Case) -> Iterator[Situation]:
 
 
 def corrupt_alarm(case: Case) -> Iterator[Situation]:
-    """Have the operator compare the hashes if a CORRUPT alarm does not show which member is wrong."""
+    """Have the operator compare the hashes if a CORRUPT alarm does not show which member is wrong.
+
+    If a member is known to have bad data, `without_data` handles the alarm instead.
+    """
     if "CORRUPT" in case.facts.alarms.values() and not case.having(Condition.WITHOUT_DATA):
         yield Situation(SituationId.CORRUPT, (case.facts.title,), case.facts.etcdctl("endpoint", "hashkv"))
 
 
 def without_data(case: Case) -> Iterator[Situation]:
-    """Replace a member's unusable data with that of the others. A tie or misplaced data needs the operator."""
+    """Replace the data of each member whose own is missing, damaged or divergent. Three cases need the operator:
+
+    a replacement from the leader has already produced wrong keys    offer a rebuild from the other members
+    its hash differs, but no majority agrees on another (a tie)      offer the replacement
+    its data seems to be at another path than its settings name      report that path
+    """
     for member in case.having(Condition.WITHOUT_DATA):
         mark = member.host.wrong_keys  # left by an earlier repair whose verification of the keys has failed
         if mark is not None and mark.is_from_leader:  # that repair has been tried, and has produced this data
@@ -105,7 +117,10 @@ def lost_hosts(case: Case) -> Iterator[Situation]:
 
 
 def zombies(case: Case) -> Iterator[Situation]:
-    """Remove the entry of a member that is listed again. Recovering it would overwrite the one that took its place."""
+    """Remove the entry of a member that is listed again. Recovering it would overwrite the one that took its place.
+
+    A zombie is a member that was removed, but has reappeared in the member list.
+    """
     for member in case.having(Condition.ZOMBIE):
         yield Situation(SituationId.ZOMBIE, (member.id,), case.facts.etcdctl("member", "remove", member.id))
 
@@ -140,11 +155,13 @@ def unlisted_servers(case: Case) -> Iterator[Situation]:
     A StatefulSet says which members there should be. On a host, only the operator knows.
     """
     facts, gone = case.facts, case.answers.gone
+    # A pod of the StatefulSet that is no member is added without asking.
     for finding in facts.replica_findings:
         if finding.id == "pod-not-member" and finding.about not in gone:
             yield repaired_by(RecoverMember(finding.about), SituationId.REMOVED, finding.about)
 
     servers = [] if facts.removed_here is None else [facts.removed_here]  # this machine's former member
+    # If a member cannot be reached at its listed URL, also offer the unlisted servers that run (have client URLs).
     if facts.mislisted_members:  # listed at a wrong peer URL, such as localhost:2380
         # A stopped server may be a leftover. One that runs is meant to be a member, and can never join by itself.
         servers += [server for server in facts.unlisted_servers if server.client_urls]
@@ -156,7 +173,8 @@ def unlisted_servers(case: Case) -> Iterator[Situation]:
 def rejoin_action(facts: Facts, server: KnownMember) -> Operate:
     """Return the repair that makes an unlisted server a member."""
     if len(facts.members) == 1 and facts.mislisted_members:
-        # A new voter could not reach the only member at its listed URL, and would cost it the quorum.
+        # A new voter could not reach the only member at its listed URL, and would cost it the quorum. So the cluster is
+        # rebuilt from that member's data, with a member list of the installed servers and this one.
         return Reset(facts.members[0].name, members=member_entries(facts, [*facts.installed, server]))
     return RecoverMember(server.name, server.peer_urls[0])
 
@@ -176,6 +194,7 @@ def restarting(case: Case) -> Iterator[Situation]:
         if (restarts := member.host.restarts) is None:
             continue
         facts = {"variant": restarts.cause, "count": restarts.count, "line": restarts.log_line}
+        # The first member with a cause supplies the facts and the log command. Later ones only add their names.
         first = by_cause.get(restarts.cause, Situation(SituationId.RESTARTING, (), restarts.log_command, facts=facts))
         names = (*first.members, member.name)
         restart = balsadm("restart", *names)
@@ -185,6 +204,7 @@ def restarting(case: Case) -> Iterator[Situation]:
 
 def rejected_clients(case: Case) -> Iterator[Situation]:
     """Name the clients that serving members reject. Members with the same cause share a situation."""
+    # A member whose release rejects all logins needs a restart. Other causes were found on the hosts.
     if names := tuple(member.name for member in case.having(Condition.SERVING) if member.rejects_tokens):
         yield Situation(SituationId.CLIENTS_REJECTED, names, balsadm("restart", *names), facts={"variant": "tokens"})
     by_cause: dict[str, list[tuple[MemberFacts, RejectedClients]]] = {}
@@ -195,16 +215,25 @@ def rejected_clients(case: Case) -> Iterator[Situation]:
         _, first = group[0]
         clients = ", ".join(sorted({client for _, rejected in group for client in rejected.clients}))
         names = tuple(member.name for member, _ in group)
+        # The first member supplies the details of the message; "-" is the default if it names no client.
         facts = {"client": "-", **first.facts, "variant": cause, "clients": clients}
         yield Situation(SituationId.CLIENTS_REJECTED, names, first.command, facts=facts)
 
 
 def healthy_or_unexplained(case: Case) -> Iterator[Situation]:
-    """Conclude if no other rule has matched. `members` are those in which a fault could not have been seen."""
+    """Conclude if no other rule has matched.
+
+    REMOVED       all is well, except that the cluster file names members which the cluster lacks
+    HEALTHY       all is well; the situation names the members whose hash, host or files could not be read
+    UNEXPLAINED   something is wrong, but no rule knows a repair
+    """
     facts = case.facts
     all_serve = facts.has_quorum and len(case.having(Condition.SERVING)) == len(facts.members)
+    # Writes that the cluster lacks may be in a server with a history of its own, in an undecided copy of the data, or
+    # in an unlisted server that calls the only member and has not been examined.
     has_all_writes = not (facts.second_clusters or facts.has_missed_copies or facts.silent_callers)
     missing = facts.missing_members
+    # Advise adding members only after the search for copies of the data has run, and if all listed peer URLs are right.
     may_rejoin = all_serve and has_all_writes and facts.are_copies_read and not facts.mislisted_members
     if missing is not None and may_rejoin:
         # No action is offered, because the operator may rather take them out of the cluster file.

@@ -7,7 +7,9 @@ They apply only if `needs_new_cluster`, and only the first match is advised:
     absent_majority         Are the missing hosts lost for good?
     unreadable_sources      Has reading the backups or a survivor failed?
 
-A "survivor" is a member whose data is intact.
+A "survivor" is a member whose data is intact. `case.having(...)` lists the members in these conditions, and `case.lost`
+those whose hosts do not respond or are "blank": they have no etcd. `case.answers` has the operator's flags: `gone` are
+the members declared lost for good. A rule yields `Situation(id, member names, advised command, alternative command)`.
 """
 
 from __future__ import annotations
@@ -45,8 +47,9 @@ from balsad.balsadm.survey.table.unexamined import ask_for_access_first
 
 def needs_new_cluster(case: Case) -> bool:
     """Whether nothing can bring the old cluster back. Only then is a rebuild offered, because it can lose writes."""
+    # Members whose hosts were not examined, have an obstacle such as a full disk, or have another address now.
     may_come_back = case.having(*NOT_EXAMINED, Condition.BLOCKED, Condition.MOVED)
-    return not case.can_serve and not may_come_back
+    return not case.can_serve and not may_come_back  # `can_serve`: it has a quorum, or starting members gives it one
 
 
 def unstarted_voters(case: Case) -> Iterator[Situation]:
@@ -55,6 +58,7 @@ def unstarted_voters(case: Case) -> Iterator[Situation]:
     A voter counts from the moment it is added. Without a quorum, it can neither join nor be removed.
     """
     unstarted = case.having(Condition.UNSTARTED)
+    # `has_missed_copies`: some copy of the data may have writes that the cluster lacks.
     has_other_faults = case.lost or case.having(Condition.WITHOUT_DATA) or case.facts.has_missed_copies
     has_started_and_unstarted = unstarted and case.having(*INTACT)
     if has_other_faults or not has_started_and_unstarted:
@@ -63,7 +67,7 @@ def unstarted_voters(case: Case) -> Iterator[Situation]:
     unreachable = tuple(member.id for member in unstarted if member.host.access is HostAccess.UNREACHABLE)
     rebuild = RecoverQuorum(gone=unreachable)
     for member in unstarted:
-        if member.host.is_refused:
+        if member.host.is_refused:  # its host exists, but refuses the login, so the member may yet run there
             yield ask_for_access_first(member, rebuild)
             return
     situation = offered(rebuild, SituationId.UNSTARTED_VOTERS, *names_of(unstarted))
@@ -75,6 +79,7 @@ def needs_thorough_survey(case: Case) -> Iterator[Situation]:
     """Advise `recover`, which compares the copies, if this survey has not done so and there is a choice of data."""
     if case.facts.are_copies_read:
         return
+    # The members that could be started, but whose revision this survey has not read.
     unread = [member for member in case.having(*STARTABLE) if member.known_revision is None]
     has_backup = case.facts.restorable_revision is not None
     if unread and has_backup:  # they may have more or less than the backup
@@ -91,9 +96,9 @@ def absent_majority(case: Case) -> Iterator[Situation]:
     lost = names_of(case.lost)
     readdress = address_command(case, case.lost)
     if len(lost) == len(case.facts.members):  # no host is left to rebuild on
-        restore = RestoreCopy("BACKUP", members=("NAME=URL",))
+        restore = RestoreCopy("BACKUP", members=("NAME=URL",))  # placeholders for the operator to fill in
         yield Situation(SituationId.OUT_OF_REACH, lost, readdress, restore.line, question=Question.ADDRESS)
-    elif not case.answers.gone.issuperset(lost):
+    elif not case.answers.gone.issuperset(lost):  # the operator has not yet answered for all of them
         if is_best_source_a_survivor(case) and not case.having(Condition.BLANK):
             command = RecoverQuorum(gone=lost).line
         else:  # only `recover` itself chooses other data, and installs members on blank hosts
@@ -116,6 +121,7 @@ def unreadable_sources(case: Case) -> Iterator[Situation]:
 def _ask_to_read(case: Case, command: Advice) -> Situation:
     """Advise `command`, or else to continue with the best copy that could be read."""
     copies = ranked_sources(case)
+    # An untrusted file is never proposed by name. The operator gets a placeholder instead.
     fallback = copies[0].name if copies and copies[0].is_trusted else "FILE"
     otherwise = recover_with("--from", fallback, *gone_flag(case.lost))
     return Situation(SituationId.UNCOMPARED, command=command, otherwise=otherwise, copies=tuple(copies))

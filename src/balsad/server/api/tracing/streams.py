@@ -1,6 +1,7 @@
-"""Inner spans of streams: each watcher and each renewal of a lease has its own.
+"""The OpenTelemetry spans inside a gRPC stream: each watcher and each renewal of a lease has its own.
 
-They wrap the stream's handler and observe the effects of its messages.
+`Watchers` and `Renewals` take the place of the stream's `StreamHandler`. They pass each message on to the real handler,
+and infer from its state what has happened. Their `end` is for the end of the stream, and ends all open spans.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ if TYPE_CHECKING:
     from balsad.server.transport.protocols import StreamHandler
 
 Begin = Callable[[str, Attributes, int], Any]
-"""Begins a span by its name, attributes and time."""
+"""Starts a span with a name, attributes and a start time, and returns it. `span.end(time)` ends it."""
 
 
 class _StreamObserver:
+    """A `StreamHandler` around another one. It forwards all but `on_message`. `now` reads the spans' clock."""
+
     def __init__(self, handler: StreamHandler, begin: Begin, now: Callable[[], int]) -> None:
         self.on_half_close = handler.on_half_close
         self.on_cancel = handler.on_cancel
@@ -36,12 +39,12 @@ class Watchers(_StreamObserver):
 
     def __init__(self, handler: StreamHandler, begin: Begin, now: Callable[[], int]) -> None:
         super().__init__(handler, begin, now)
-        self._spans: dict[int, Any] = {}
+        self._spans: dict[int, Any] = {}  # by watch ID
 
     def on_message(self, message: bytes) -> None:
         began = self._now()
         self._handler.on_message(message)
-        open_ids = self._handler.watch_ids
+        open_ids = self._handler.watch_ids  # the watchers that exist after this message, the newest last
         try:
             request = rpc_pb2.WatchRequest.FromString(message)
         except DecodeError:
@@ -51,6 +54,7 @@ class Watchers(_StreamObserver):
             if watch_id in self._spans and watch_id not in open_ids:
                 self._spans.pop(watch_id).end(self._now())
         elif request.HasField("create_request") and open_ids:
+            # The handler assigns the ID. If the newest watcher already has a span, this request has created none.
             newest = next(reversed(open_ids))
             if newest not in self._spans:
                 self._spans[newest] = self._begin("watch", watch_attributes(request.create_request), began)
@@ -66,7 +70,8 @@ class Renewals(_StreamObserver):
 
     def __init__(self, handler: StreamHandler, begin: Begin, now: Callable[[], int]) -> None:
         super().__init__(handler, begin, now)
-        self._spans: deque[Any] = deque()
+        self._spans: deque[Any] = deque()  # the renewals without a response, oldest first
+        # The handler calls this when it responds to a renewal that had to wait.
         self._handler.on_responded = self._on_response
 
     def on_message(self, message: bytes) -> None:
@@ -77,6 +82,7 @@ class Renewals(_StreamObserver):
         else:
             self._spans.append(self._begin("lease_renew", {"id": lease_id}, self._now()))
         self._handler.on_message(message)
+        # No renewal is waiting, so the handler has responded at once.
         if not self._handler.waits:
             self.end(self._now())
 

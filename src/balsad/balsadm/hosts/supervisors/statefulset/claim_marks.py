@@ -3,6 +3,9 @@
     balsad/lock   "1797606720 alice@ops1 2026-12-18 15:12:00 UTC #1a2b3c4d": the time of renewal, and the holder
     balsad/data   the stamp of the last operation that has replaced the data; "STAMP begun" until it has finished
 
+The *claim* is the PersistentVolumeClaim of the member's data, and a *stamp* is the ID of an operation. A holder's
+*text* is the lock without its time. It ends with a *mark*, by which an operation recognizes its own lock.
+
 Like files, they disappear with the volume. Unlike files, they can be read without a mount and without the node.
 """
 
@@ -22,7 +25,7 @@ _DATA: Final = "balsad/data"
 
 
 class ClaimMarks:
-    """A `LockStore`. A released lock stays as an empty annotation."""
+    """The `LockStore` (hosts/repair_lock.py) of a pod. A released lock stays as an empty annotation."""
 
     def __init__(self, member: MemberPod, data_dir: str) -> None:
         self._member = member
@@ -34,28 +37,41 @@ class ClaimMarks:
         return self._lock_of(self._api.find(self._path))
 
     def take(self, text: str, expired: str, *, creates: bool) -> str:
+        """Write `text` as the holder if the lock is free, or still has the text `expired`.
+
+        Returns "" on success, or else the holder's text, or MISSING without a claim. `creates` first creates missing
+        claims.
+        """
         helpers_for(self._member.statefulset).written.add(self._member.name)
         if creates:
             create_missing_claims(self._member)
         return self._change_lock(lambda holder: self._renewed(text) if holder in ("", expired) else None)
 
     def renew(self, mark: str) -> str:
+        """Refresh the time of our own lock. Returns "" if that succeeds or the claim is gone, and else the holder's
+        text.
+        """
         holder = self._change_lock(lambda holder: self._renewed(holder) if holder.endswith(mark) else None)
         return "" if holder == MISSING else holder
 
     def expire(self, mark: str) -> None:
+        """Set the time of our own lock to 0, so that the next operation may take it over at once."""
         self._change_lock(lambda holder: f"0 {holder}" if holder.endswith(mark) else None)
 
     def release(self, mark: str, origin: str) -> None:
+        """Empty our own lock. `origin` belongs to the interface, and is not needed here."""
         self._change_lock(lambda holder: "" if holder.endswith(mark) else None)
 
     def repairs(self) -> list[str]:
+        """Return the stamp of the last operation that has replaced the data, as a list of at most one."""
         return _annotations(self._api.find(self._path)).get(_DATA, "").split()[:1]
 
     def removal_command(self) -> str:
+        """Return the kubectl command with which the operator removes the lock."""
         return self._member.statefulset.kubectl.typed("annotate", f"pvc/{self._name}", f"{_LOCK}-")
 
     def record_placement(self, stamp: str, *, is_done: bool) -> None:
+        """Record that the operation `stamp` has begun, or has finished, to replace the data."""
         value = stamp if is_done else f"{stamp} begun"
         self._api.request("PATCH", self._path, {"metadata": {"annotations": {_DATA: value}}})
 
@@ -74,6 +90,7 @@ class ClaimMarks:
         return f"{self._api.now:.0f} {text}"
 
     def _lock_of(self, claim: Resource | None) -> LockState:
+        """Parse the lock into its text, its time and its age. Without a holder, say only if it ever had one."""
         marks = _annotations(claim)
         time, _, text = marks.get(_LOCK, "").partition(" ")
         if not time.isdecimal():
@@ -81,11 +98,9 @@ class ClaimMarks:
         return LockState(text, int(time), int(self._api.now) - int(time))
 
     def _change_lock(self, new_value: Callable[[str], str | None]) -> str:
-        """Update the lock's annotation, and retry after a conflict.
+        """Set the lock's annotation to `new_value(holder's text)`, and read it again after a conflicting write.
 
-        Returns an empty string, or MISSING without a claim.
-
-        `new_value` receives the holder's text. If it returns None, nothing is changed, and that text is returned.
+        Returns "" once it is written, the holder's text if `new_value` returns None, or MISSING without a claim.
         """
         while (claim := self._api.find(self._path)) is not None:
             holder = self._lock_of(claim).text
