@@ -180,7 +180,7 @@ def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:
 
 
 def _bar(share: float, kind: str) -> Markup:
-    """A usage bar, with the percentage beside it."""
+    """A bar that is filled to `share` percent."""
     filled = tag("rect", width=f"{min(100.0, max(0.0, share)):.1f}%", height="100%", rx="3", class_=kind)
     return tag("svg", tag("rect", width="100%", height="100%", rx="3"), filled, class_="bar", aria_hidden="true")
 

@@ -47,17 +47,21 @@ from balsad.balsadm.texts import Note
 
 
 def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
-    """Plan, confirm and run a rebuild from the action's source. Returns where the new cluster's data came from."""
-    if action.gone:  # the operator may have chosen that at a prompt
+    """Plan, confirm and run a rebuild from the action's source. Returns where the new cluster's data came from.
+
+    The source is a member's name, or a backup or file, which is handed to `restore_cluster`. If it is empty, the
+    planner selects the member with the newest data. `launcher.start` first resumes this command if it was interrupted.
+    """
+    if action.gone:  # from now on, the whole command makes one short attempt to connect to a silent host
         routes.wait_only_once(expects_lost_hosts=True)
     context, runner = launcher.context, launcher.start()
     if isinstance(action, RestoreCopy):
         return restore_cluster(launcher, action)
 
     cluster = connect(context.session, may_be_down=True)
-    if action.needs_outage:
+    if action.needs_outage:  # such a rebuild is only for a cluster without a quorum
         refuse_serving(context.session, cluster)
-    elif not action.source:
+    elif not action.source:  # the members may serve; if their keys differ, the operator must name the source
         refuse_different_keys(context, cluster)
     if isinstance(action, RecoverQuorum) and launcher.survey is None:
         context.output.show(Report(situation=[Note("quorum.lost", {"name": context.session.connection.label})]))
