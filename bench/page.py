@@ -134,70 +134,32 @@ def _puts(run: Run) -> str:
     return markdown_table(["One member, 100 clients", "Uncompiled", "Compiled", ETCD, "Ratio, compiled"], cells)
 
 
-def _throughput(run: Run) -> str:
-    rows = []
-    for members, lines in (("one member", published.ONE_MEMBER), ("three members", published.THREE_MEMBERS)):
-        for line in lines:
-            _require_long_rounds(run, line)
-            ratios = (Comparison(line.label, run.results(line), figure).ratio() for figure in ("per_s", "cpu_us"))
-            rows.append([f"{members}: {line.label}", *ratios])
-    return markdown_table(["Compiled, as a multiple of etcd's", "Requests per second", "CPU time per request"], rows)
-
-
-def _failover(run: Run) -> str:
-    line = published.FAILOVER
-    return _value_table("Failover", [Comparison(line.label, run.results(line), "pause_s")])
-
-
-def _old_revisions_and_json(run: Run) -> str:
-    rows = [Comparison(line.label, run.results(line), "cpu_s") for line in published.OLD_REVISIONS]
-    rows += [Comparison(line.label, run.results(line), "cpu_us") for line in published.JSON_TXNS]
-    return _value_table("CPU time", rows)
-
-
-def _catching_up(run: Run) -> str:
-    rows = [Comparison(line.label, run.results(line), "seconds") for line in published.CATCHING_UP]
-    return _value_table("Time until current, s", rows)
-
-
-def _maintenance(run: Run) -> str:
-    rows = [Comparison(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
-    rows.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
-    return _value_table(f"{run.conditions(published.START)['keys']:,} keys of 256 bytes", rows)
-
-
 def _memory(run: Run) -> str:
     rows = [Comparison(published.MEMORY.label, run.results(published.MEMORY), "peak_anon_mib")]
     return _value_table("Peak anonymous memory under small writes, MiB", rows)
 
 
 class Part(NamedTuple):
-    """Tables that are measured and replaced together."""
+    """A table of the page, and the cell that it shows."""
 
     name: str
-    lines: Sequence[Line]
-    tables: Sequence[Callable[[Run], str]]
+    line: Line
+    table: Callable[[Run], str]
 
 
 PARTS: Final = (
-    Part("kubernetes", [published.KUBERNETES], [_kubernetes]),
-    Part("puts", [published.PUT], [_puts]),
-    Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _failover]),
-    Part("old revisions", [*published.OLD_REVISIONS, *published.JSON_TXNS], [_old_revisions_and_json]),
-    Part("catching up", published.CATCHING_UP, [_catching_up]),
-    Part("maintenance", published.MAINTENANCE, [_maintenance]),
-    Part("memory", [published.MEMORY], [_memory]),
+    Part("kubernetes", published.KUBERNETES, _kubernetes),
+    Part("puts", published.PUT, _puts),
+    Part("memory", published.MEMORY, _memory),
 )
 
 
 def _write_part(documents: Documents, run: Run, part: Part) -> None:
-    if missing := [line.cell for line in part.lines if not run.has(line)]:
-        raise RunError("\n".join([f"the {part.name} table also needs these cells:", *missing]))
-    rows = [row for line in part.lines for row in run.results(line).values()]
+    rows = list(run.results(part.line).values())
     for condition in ("commit", "interpreter"):
         if len(values := {row["conditions"][condition] for row in rows}) > 1:
             raise RunError(f"the {part.name} results are from several {condition}s: {'; '.join(sorted(values))}")
-    documents.set_part(part.name, "\n\n".join(table(run) for table in part.tables))
+    documents.set_part(part.name, part.table(run))
     runs = {len(result["ours_all"]) for row in rows for result in row["figures"].values()}
     documents.set_source(part.name.capitalize(), rows[0]["conditions"], " or ".join(map(str, sorted(runs))))
     for row in rows:
@@ -209,7 +171,7 @@ def _write_part(documents: Documents, run: Run, part: Part) -> None:
 def render(rows: Iterable[Row]) -> Documents:
     """Raises RunError."""
     run, documents = Run(rows), Documents()
-    parts = [part for part in PARTS if any(map(run.has, part.lines))]
+    parts = [part for part in PARTS if run.has(part.line)]
     if not parts:
         raise RunError("the file has no published cell; `make bench ARGS='--published --list'` lists them")
     for part in parts:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import chain
 from typing import Final, NamedTuple
 
 
@@ -13,51 +12,10 @@ class Line(NamedTuple):
 
 
 _100: Final = "100 clients on 10 connections"
-_GET: Final = "linearizable range of one key"
-_TXN: Final = "txn (compare, put, range)"
 
 PUT: Final = Line("put, 100 clients", f"single: put, {_100}")
-ONE_MEMBER: Final = (
-    Line("put, 1 client", "single: put, 1 client"),
-    Line("range of one key, 100 clients", f"single: {_GET}, {_100}"),
-    Line(f"{_TXN}, 100 clients", f"single: {_TXN}, {_100}"),
-)
-THREE_MEMBERS: Final = (
-    Line("put, 1 client", "cluster: put through the leader, 1 client"),
-    Line("put, 100 clients", f"cluster: put through all members, {_100}"),
-)
-FAILOVER: Final = Line(
-    "pause of puts when the leader of three members is killed, s", "cluster: the leader is killed under puts"
-)
-START: Final = Line("start, s", "large: start-up until healthy")
-MAINTENANCE: Final = (
-    START,
-    Line("`etcdctl snapshot save`, s", "large: snapshot save by etcdctl"),
-    Line("`etcdutl snapshot restore`, s", "large: snapshot restore by etcdutl"),
-    Line("compaction of a quarter of the keys, s", "large: compaction, a quarter of the keys put twice"),
-    Line("defragmentation, s", "large: defragmentation"),
-)
 KUBERNETES: Final = Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members")
 MEMORY: Final = Line("one member", "memory: 1,000 small puts per second, one member")
-OLD_REVISIONS: Final = tuple(
-    Line(f"{keys} keys after {change}, s", f"old-revisions: listing of {keys} keys after {change}")
-    for keys in ("20,000", "200,000")
-    for change in ("a rewrite of all keys", "their deletion", "2,100 unrelated writes")
-)
-JSON_TXNS: Final = tuple(
-    Line(f"JSON txn of {puts}, µs", f"gateway: JSON txn of {puts}") for puts in ("1 put", "64 puts", "128 puts")
-)
-CATCHING_UP: Final = (
-    *(
-        Line(
-            f"2,000 watches of {kind} prefixes, up to {behind} revisions behind",
-            f"resumed-watches: 2,000 of {kind} prefixes, {behind} revisions behind",
-        )
-        for kind, behind in (("quiet", "200,000"), ("busy", "20,000"), ("busy", "200,000"))
-    ),
-    Line("a follower, 50,000 entries behind", "paced-work: a follower catches up with 50,000 entries"),
-    Line("a follower that needs a snapshot of 200 MiB", "paced-work: a follower gets a snapshot of 200 MiB"),
-)
 
 
 class Headline(NamedTuple):
@@ -95,5 +53,4 @@ RECOVERY_HEADLINES: Final = {
 }
 """By row and figure."""
 
-_TABLES: Final = (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, OLD_REVISIONS, JSON_TXNS, CATCHING_UP)
-CELLS: Final = frozenset(line.cell for line in (KUBERNETES, PUT, FAILOVER, MEMORY, *chain(*_TABLES)))
+CELLS: Final = frozenset(line.cell for line in (KUBERNETES, PUT, MEMORY))

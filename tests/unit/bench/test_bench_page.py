@@ -31,14 +31,13 @@ def complete_run() -> list[dict]:
 
 def test_every_published_cell_can_be_measured_and_has_a_table() -> None:
     assert {f"{cell.group}: {cell.name}" for cell in select_cells(parse_arguments(["--published"]))} == published.CELLS
-    assert {line.cell for part in page.PARTS for line in part.lines} == published.CELLS
+    assert {part.line.cell for part in page.PARTS} == published.CELLS
 
 
 def test_a_complete_run_replaces_every_row_in_place() -> None:
     before, after = Documents(), page.render(complete_run())
 
     assert "| puts per second | 770 | 880 | 100 |" in after.part("puts")
-    assert "| three members: put, 100 clients | 8.80x | **8.80x** |" in after.part("throughput")
     assert "| p99 of writes, ms | **770** | **880** | 100 |" in after.part("kubernetes")
     assert after.part("sources").count("\n") == before.part("sources").count("\n")
     for path in READMES:
@@ -97,11 +96,6 @@ def test_a_row_without_a_sample_is_refused() -> None:
 
     with pytest.raises(RunError, match="progress response"):
         page.render([*complete_run(), row])
-
-
-def test_an_incomplete_table_is_refused() -> None:
-    with pytest.raises(RunError, match="the leader is killed"):
-        page.render(row for row in complete_run() if "killed" not in row["cell"])
 
 
 @pytest.mark.parametrize("content", ["", "{}", "{"])

@@ -42,14 +42,12 @@ def test_a_difference_within_the_noise_is_a_tie(seconds: float, winner: str) -> 
 
 
 def test_a_partial_run_replaces_only_its_rows() -> None:
-    results = [result("restore-backup"), result("quorum-outage-rebooted")]
+    results = [result("restore-file"), result("quorum-outage", gib=0.02)]
 
-    before, after = (
-        "".join(files.texts.values()).splitlines() for files in (Documents(), recovery_page.render(results))
-    )
+    before, after = (files.part("recovery").splitlines() for files in (Documents(), recovery_page.render(results)))
 
     changed = [new.split(" | ")[0] for old, new in zip(before, after, strict=True) if old != new]
-    assert changed == ["| 0.6 GiB: `recover`, rebooted survivor", "| 0.6 GiB: `restore` from a backup"]
+    assert changed == ["| 0.6 GiB: `restore` from a snapshot file", "| 0.02 GiB: `recover`, lost majority"]
 
 
 def test_a_row_from_several_commits_is_refused() -> None:
