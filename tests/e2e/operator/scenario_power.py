@@ -15,7 +15,7 @@ from tests.kit.hosts.interruptions import EACH_STEP, RECOVER, Fault, PowerCluste
 from tests.kit.hosts.power_hosts import PowerHost, cut_power
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, run_scenarios
 from tests.kit.hosts.upgrades import release_dir
-from tests.kit.waiting import TIMEOUT_S
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 # By the first operation: the numbers of installed members and of empty hosts.
 HOSTS = {"control": (0, 1), "create": (0, 3), "create_one": (0, 1), "add": (2, 1)}
@@ -72,13 +72,37 @@ def rebuild(cluster, trial):
     trial(cluster).run(f"{RECOVER} --from etcd01")
 
 
+def read_status(cluster, url):
+    return cluster.request(lambda client: client.maintenance.status(timeout=TIMEOUT_S), [url])
+
+
 class LateSurvivor(Trial):
-    """The emptied members boot first, and found a cluster of their own."""
+    """The emptied members boot first, and found a cluster of their own.
+
+    That cluster has the old cluster's ID. In the same term, the survivor could win an election and give it writes.
+    So its leadership is moved until its term is higher.
+    """
+
+    survivor_term = 0
 
     def boot(self, host):
         super().boot(host)
         if host is self.cluster.hosts[1]:
             self.cluster.request(lambda client: client.kv.get("a", timeout=TIMEOUT_S), self.cluster.urls[1:])
+            wait_until(self.has_higher_term, "the new cluster's term is above the survivor's")
+
+    def has_higher_term(self):
+        statuses = {url: read_status(self.cluster, url) for url in self.cluster.urls[1:]}
+        followers = [status for status in statuses.values() if status.leader != status.header.member_id]
+        if len(followers) != 1:
+            return False
+        (follower,) = followers
+        if follower.raftTerm > self.survivor_term:
+            return True
+        (leader_url,) = (url for url, status in statuses.items() if status is not follower)
+        target_id = follower.header.member_id
+        self.cluster.request(lambda client: client.maintenance.move_leader(target_id, timeout=TIMEOUT_S), [leader_url])
+        return False
 
     def choose_victims(self, moment):
         return self.cluster.hosts[::-1]
@@ -91,6 +115,7 @@ def emptied(cluster, trial):
         host.run(f"systemctl stop etcd; rm -r {DATA_DIR}/member")
         host.flush()
     own = LateSurvivor(cluster, **trial.keywords)
+    own.survivor_term = read_status(cluster, cluster.urls[0]).raftTerm
     own.has_load = False
     own.run(f"{RECOVER} --from etcd01")
     assert own.commands[1:] == [RECOVER]
@@ -191,8 +216,7 @@ def restart(cluster, trial):
 
 def upgrade(cluster, trial):
     trial(cluster).run(f"balsadm upgrade --to {release_dir('3.6')}")
-    read_status = partial(cluster.request, lambda client: client.maintenance.status(timeout=TIMEOUT_S))
-    versions = sorted(read_status([url]).version[:3] for url in cluster.urls)
+    versions = sorted(read_status(cluster, url).version[:3] for url in cluster.urls)
     assert versions == ["3.5", "3.6", "3.6"], "one is held for a rollback"
 
 
