@@ -29,7 +29,7 @@ class Headline(NamedTuple):
 _BALSAD: Final = ("balsad", "balsad")
 _ETCD: Final = ("etcd", "etcd")
 _BALSADM: Final = ("balsadm", "balsadm")
-_BY_HAND: Final = ("by hand", "手工")
+_BY_HAND: Final = ("by hand", "手动")
 HEADLINES: Final = {
     (KUBERNETES, "cpu_s"): Headline(
         ("CPU time under simulated Kubernetes 1.34", "模拟 Kubernetes 1.34 负载下的 CPU 时间"), _BALSAD, _ETCD

@@ -114,7 +114,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.backups-unknown": "只有那里的集群文件记录了备份目标，因此请也在那里以 root 身份运行此命令",
     "copy.backups-of": "balsadm 在 {host} 上执行的备份",
     "copy.packed": "它是压缩文件；在原处解压后即可比较",
-    "copy.replaced": "最近一次手工恢复所替换的数据",
+    "copy.replaced": "最近一次手动恢复所替换的数据",
     "copy.replaced-unknown": "未找到",
     "copy.replaced-missing": "集群最近被手动恢复过，未找到恢复之前的数据。¶如果有该数据的副本，请进行比较：",
     "copy.salvages": "正在检查可从 {name} 抢救出哪些数据。",
