@@ -120,7 +120,8 @@ def emptied_after_upgrade(cluster, judge):
     lead_from(cluster, first)
     cluster.empty(third)
     cluster.await_member(third)
-    third.run("pkill -KILL -x kube-apiserver")  # at its start, it fills the empty store
+    # At its start, the API server fills the empty store. The kubelet may have ended it already, for lack of etcd.
+    third.run("pkill -KILL -x kube-apiserver", check=False)
     wait_until(lambda: cluster.etcdctl(third, "get", "/registry/namespaces/default", "--keys-only"), timeout_s=SLOW_S)
 
     assert diagnosis(cluster, third) == diagnosis(cluster, first)
