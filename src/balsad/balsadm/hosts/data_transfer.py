@@ -16,7 +16,7 @@ from balsad.balsadm.base.files import create_private, make_private_directory
 from balsad.balsadm.base.problem import REFUSED, DiskTooFull, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes
+from balsad.balsadm.hosts.directories import free_bytes, nonempty_directories
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.last_segment import fetching_last_segment
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -52,6 +52,13 @@ class HostWork:
     def old_data_dir(self) -> str:
         """The directory to which its old data is moved."""
         return os.path.join(self.host.repair_dir, f"member.{self.stamp}")
+
+    def may_have_old_data(self) -> bool:
+        """False only if `old_data_dir` is seen to hold nothing. Raises no Problem."""
+        if supervisor_of(self.host).is_data_reachable_while_running:
+            with suppress(Problem):
+                return bool(nonempty_directories(machine_of(self.host), [self.old_data_dir]))
+        return True
 
     def stop(self) -> None:
         """Stop the member. Returns once it no longer runs, and so holds no lock on its data."""

@@ -187,12 +187,6 @@ class ReplaceMember(Operation[MemberPlan]):
     def outcome(self) -> Outcome:
         """Wait for the restarted control planes, and return the JSON result and the closing message."""
         plan, host = self.plan, self._host
-        done = Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
-        if plan.keeps_data:
-            done = Note("member.promoted", {"name": plan.member})
-        if plan.script_dir:
-            script = shlex.quote(script_name(plan.member))
-            done = Note("member.printed", {"name": plan.member, "path": plan.script_dir, "script": script})
         restarted, next_steps = [plan.host], []
         if self._has_served_other_history():
             restarted = list(plan.control_planes.hosts)
@@ -203,10 +197,21 @@ class ReplaceMember(Operation[MemberPlan]):
                 "id": f"{plan.new_id:x}",
                 "aside": "" if plan.keeps_data else host.old_data_dir,
             },
-            sentences=(done,),
+            sentences=(self._describe_result(),),
             next_steps=tuple(next_steps),
             findings=tuple(plan.control_planes.await_ready(self.runtime.output, restarted)),
         )
+
+    def _describe_result(self) -> Note:
+        plan, host = self.plan, self._host
+        if plan.script_dir:
+            script = shlex.quote(script_name(plan.member))
+            return Note("member.printed", {"name": plan.member, "path": plan.script_dir, "script": script})
+        if plan.keeps_data:
+            return Note("member.promoted", {"name": plan.member})
+        if host.may_have_old_data():
+            return Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
+        return Note("member.done-empty", {"name": plan.member})
 
     def _has_served_other_history(self) -> bool:
         """Whether its clients may have read keys or revisions that the cluster does not have."""

@@ -90,6 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "member.answers": "{name} is running. Its data will be replaced with the leader's.",
     "member.others": "The quorum is held by {alive}. Another failure during the repair may cost the quorum.",
     "member.done": "{name} is back and has the same keys as the leader. Any old data is in {aside} on {host}.",
+    "member.done-empty": "{name} is back and has the same keys as the leader.",
     "problem.only-member": "{name} is the only member, so there is no other member to copy from. ¶To find the best copy of its data: {next}",
     "problem.quorum-would-be-lost": "Without {name} the other members have no quorum; nothing was changed. Other members that are not healthy: {silent}. ¶Only if the cluster has lost its quorum for good: {next}",
     "problem.second-member-silent": "{other} does not respond, and etcd {version} cannot add a member while another is down, so {name} was not changed. Start {other}. If it is lost, run `{etcdctl} member remove {other_id}`, then this command, then `{command}`",

@@ -90,6 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "member.answers": "{name} 正在运行。其数据将被替换为 leader 的数据。",
     "member.others": "{alive} 构成多数派。修复期间再有成员故障可能会失去多数派。",
     "member.done": "{name} 已恢复，键与 leader 一致。它原有的数据（如果有）已移到 {host} 的 {aside}。",
+    "member.done-empty": "{name} 已恢复，键与 leader 一致。",
     "problem.only-member": "{name} 是唯一的成员，没有其他成员可供复制。¶要查找其数据的最佳副本：{next}",
     "problem.quorum-would-be-lost": "没有 {name}，其余成员不构成多数派，未做任何更改。其他不健康的成员：{silent}。¶仅当集群已永久失去多数派时：{next}",
     "problem.second-member-silent": "{other} 无响应，而 etcd {version} 在有成员宕机时无法添加成员，因此未更改 {name}。请启动 {other}。如果它已无法恢复，请依次运行 `{etcdctl} member remove {other_id}`、本命令和 `{command}`",
