@@ -76,7 +76,8 @@ def test_the_tutorial_works(tmp_path):
         assert done.returncode == 0, done.stdout + done.stderr
         output += done.stdout + demo.run("".join(repair))
         shown = "".join(re.findall(r"```text\n(.*?)```", (DOCS / "tutorial.md").read_text(), re.DOTALL))
-        assert set(shown.splitlines()) - set(output.splitlines()) == {"..."}
+        for line in shown.splitlines():
+            assert re.search(f"^{re.escape(line).replace(re.escape('...'), '.*')}$", output, re.MULTILINE), output
         assert len(demo.run("etcdctl get --prefix --keys-only /app/config/").split()) == 4
 
 
