@@ -238,22 +238,21 @@ def wrong_peer_urls(operator):
 
 def loopback_clients(operator):
     """The cluster has its quorum, but serves only its own hosts."""
-    members = operator.cluster.members
-    units = {host.name: host.run(f"cat {UNIT}") for host in members}
-    for host in members:
-        host.write(UNIT, re.sub(r"(--listen-client-urls[= ])\S+", r"\1https://127.0.0.1:2379", units[host.name]))
-        host.run("systemctl daemon-reload && systemctl --no-block restart etcd")
-    for host in members:
-        wait_until(
-            lambda host=host: host.run("ss -Hltn sport = 2379").split()[3::5] == ["127.0.0.1:2379"], "it listens"
-        )
+    units = {host.name: host.run(f"cat {UNIT}") for host in operator.cluster.members}
+    flag = re.compile(r"(--listen-client-urls[= ])\S+")
+    restart_all(operator, {name: flag.sub(r"\1https://127.0.0.1:2379", unit) for name, unit in units.items()})
     output = recover(operator, code=3)
     assert causes(output) == ["client-url-unserved"] * 3
     assert output["findings"][0]["facts"]["state"] == "unknown"
-    for host in members:
-        host.write(UNIT, units[host.name])
-        host.run("systemctl daemon-reload && systemctl --no-block restart etcd")
+    restart_all(operator, units)
     recover(operator)
+
+
+def restart_all(operator, units):
+    """Give each member its new unit. A leader needs seconds to stop, so this waits for each restart."""
+    for host in operator.cluster.members:
+        host.write(UNIT, units[host.name])
+        host.run("systemctl daemon-reload && systemctl restart etcd")
 
 
 def leaked_connections(operator):
