@@ -18,6 +18,8 @@ import pytest
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import run_concurrently
 from balsad.balsadm.hosts import detection
+from balsad.balsadm.hosts.rejoining import is_published_in_snapshot
+from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.invocation import recovery
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.table.actions import RecoverMember
@@ -301,27 +303,32 @@ def test_a_member_of_an_idle_cluster_is_seen_to_catch_up_after_a_snapshot(
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kind", ["3.6", "3.7"])
+@pytest.mark.parametrize(("kind", "restarts_quickly"), [("3.6", True), ("3.7", False)])
 def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
-    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    kind: str, restarts_quickly: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A race inside etcd decides what the snapshot contains, so the repair is repeated until it has happened."""
+    """A race inside etcd decides what the snapshot contains, so the repair is repeated until it has happened.
+
+    The repair then restarts the member. Under a kubelet it does not, and the member has to repeat its request.
+    """
+    monkeypatch.setattr(Supervisor, "restarts_quickly", restarts_quickly)
     with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100") as cluster:
         outgrow_the_log(cluster)
         lost = next(host for host in cluster.hosts if host is not cluster.leader())
+        host = detection.configured_host(lost.name, [lost.peer_url], {"data-dir": str(lost.data_dir)})
         for _ in range(25):
             lost.kill()
             shutil.rmtree(lost.data_dir / "member")
-            (tmp_path / f"{lost.name}.log").write_text("")
 
-            result = balsadm("recover", "member", lost.name, "--yes")
+            result = balsadm("recover", "member", lost.name, "--yes", "-w", "json")
 
             assert result.code == 0, result.out + result.error
-            if "failed to publish local member" in (tmp_path / f"{lost.name}.log").read_text():
+            has_raced = is_published_in_snapshot(host, int(result.json["result"]["id"], 16))
+            if has_raced:
                 break
-        else:
-            pytest.skip("no snapshot of etcd contained the request")
         assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
+        if not has_raced:
+            pytest.skip("no snapshot of etcd contained the request")
 
 
 @pytest.mark.soak
