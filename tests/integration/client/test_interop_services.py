@@ -18,6 +18,7 @@ import pytest
 
 from balsad.testing import Member
 from tests.kit.processes.servers import HeldPort, clean_environment
+from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.soak
 
@@ -86,10 +87,16 @@ def test_workers_of_a_web_server_share_locks(name: str, programs: Path, member: 
                 break
             except OSError:
                 time.sleep(0.1)
-        with ThreadPoolExecutor(8) as threads:
-            calls = sorted(threads.map(lambda _: call(url), range(CALLS)))
-        assert calls == list(range(first + 1, first + 1 + CALLS)), (tmp_path / "log").read_text()
-        assert workers(member) > 1
+        calls: list[int] = []
+
+        def have_several_workers_served() -> bool:
+            """One asynchronous worker can accept a whole round."""
+            with ThreadPoolExecutor(8) as threads:
+                calls.extend(threads.map(lambda _: call(url), range(CALLS)))
+            return workers(member) > 1
+
+        wait_until(have_several_workers_served, (tmp_path / "log").read_text)
+        assert sorted(calls) == list(range(first + 1, first + 1 + len(calls))), (tmp_path / "log").read_text()
         server.terminate()
         server.wait(60)
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import queue
 import random
 import re
@@ -244,14 +245,20 @@ def test_watches_fail_over_between_members_without_loss_or_duplicates(tmp_path: 
             _wait_until(lambda: stream.created() == 1, proxy)
             writer = V3(proxy.address)
             acknowledged: list[bytes] = []
-            number = 0
+            numbers = itertools.count()
+
+            def write() -> bool:
+                """The proxy refuses a call while it backs off from each member."""
+                value = b"%d" % next(numbers)
+                with contextlib.suppress(grpc.RpcError):
+                    writer.put(b"k", value)
+                    acknowledged.append(value)
+                return value in acknowledged
+
             for name in ("m1", "m2", "m3"):
                 members.members[name].kill()
                 for _ in range(30):
-                    number += 1
-                    with contextlib.suppress(grpc.RpcError):
-                        writer.put(b"k", b"%d" % number)
-                        acknowledged.append(b"%d" % number)
+                    _wait_until(write, proxy)
                 members.start(name, balsad())
                 members.wait_healthy(name)
             writer.put(b"k", b"last")
@@ -260,7 +267,6 @@ def test_watches_fail_over_between_members_without_loss_or_duplicates(tmp_path: 
             revisions = [revision for revision, _, _, _ in stream.told()]
             assert revisions == sorted(set(revisions))
             assert set(acknowledged) <= set(values)
-            assert len(acknowledged) >= 60
             writer.close()
             stream.close()
 
