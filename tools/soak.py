@@ -87,27 +87,27 @@ def _release_parts(*rows: tuple[str, str, int, tuple[str, ...]]) -> Iterator[Par
 
 PARTS: Final = (
     *_release_parts(
-        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 9, (
+        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 14, (
             "tests/e2e/operator/test_operator_first_use.py",
             "tests/e2e/operator/test_operator_disasters.py",
             "tests/robustness/random_operator/test_operator_random.py",
         )),
-        ("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 15, (
+        ("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 22, (
             "tests/e2e/operator/test_operator_installations.py",
             "tests/e2e/operator/test_operator_supervisors.py",
         )),
-        ("kubeadm", "rarer disasters on three control planes; needs the Kubernetes programs of .ci/run", 10, (
+        ("kubeadm", "rarer disasters on three control planes; needs the Kubernetes programs of .ci/run", 16, (
             "tests/e2e/operator/test_operator_control_planes.py",
         )),
-        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 15, (
+        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 20, (
             "tests/e2e/operator/test_operator_pods.py",
         )),
-        ("power", "a power cut after each step of each operation, on one host and on all", 10, (
+        ("power", "a power cut after each step of each operation, on one host and on all", 15, (
             "tests/e2e/operator/test_operator_power.py",
             "tests/integration/balsadm/operations/test_interop_lost_work_files.py",
         )),
-        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 18, ("tests/e2e/operator",)),
-        ("patroni", "restores under Patroni with a lagging standby; needs PostgreSQL", 20, (
+        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 35, ("tests/e2e/operator",)),
+        ("patroni", "restores under Patroni with a lagging standby; needs PostgreSQL", 6, (
             "tests/integration/balsadm/history/test_interop_patroni.py",
         )),
         ("balsadm", "repairs, backups and guards with real processes", 10, ("tests/integration/balsadm",)),
