@@ -7,11 +7,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
-
-S = TypeVar("S")
-T = TypeVar("T")
+from typing import Any, Final
 
 FILE_BYTES_MAX: Final = 16 << 20
 SETTINGS_BYTES_MAX: Final = 1 << 20
@@ -45,30 +41,18 @@ def read_small_file(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MA
     return bytes(data)
 
 
-def parse_nested(parse: Callable[[S], T], source: S) -> T:
-    """The result of a recursive parser, within the limit of nesting. Raises: NestingError, and the parser's errors."""
-    try:
-        document = parse(source)
-    except RecursionError:
-        raise NestingError from None
-    check_nesting(document)
-    return document
-
-
-def check_nesting(document: object) -> None:
+def _check_nesting(document: object) -> None:
     """Raises: NestingError."""
     level: list[Any] = [[document]]
     for _ in range(NESTING_MAX + 1):
-        # By identity: YAML's aliases can refer to one value any number of times.
-        inner = {
-            id(value): value
+        level = [
+            value
             for container in level
             for value in (container.values() if isinstance(container, dict) else container)
             if isinstance(value, dict | list)
-        }
-        if not inner:
+        ]
+        if not level:
             return
-        level = list(inner.values())
     raise NestingError
 
 
@@ -78,4 +62,9 @@ def parse_json(data: bytes) -> Any:
 
     if data.count(b"[") + data.count(b"{") <= NESTING_MAX:
         return json.loads(data)
-    return parse_nested(json.loads, data)
+    try:
+        document = json.loads(data)
+    except RecursionError:
+        raise NestingError from None
+    _check_nesting(document)
+    return document

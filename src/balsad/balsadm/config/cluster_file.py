@@ -16,7 +16,6 @@ keys.py lists every key. Any other is rejected: a misspelt `recipients` would wr
 from __future__ import annotations
 
 import os
-import re
 import stat
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -29,7 +28,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, u
 from balsad.balsadm.base.redaction import MASK, redact_all
 from balsad.balsadm.config.keys import CLUSTER, FILE, Key, Kind, Named
 from balsad.base.go.errors import reason
-from balsad.base.small_files import NESTING_MAX, SETTINGS_BYTES_MAX, NestingError, parse_nested, read_small_file
+from balsad.base.small_files import SETTINGS_BYTES_MAX, read_small_file
 from balsad.base.typed_text import NotTextError, decode_typed, lookalikes
 
 SYSTEM_FILE: Final = "/etc/balsad/clusters.toml"
@@ -131,13 +130,10 @@ def _read(path: str, *, required: bool) -> dict[str, Any]:
 def _parse(text: str, path: str) -> dict[str, Any]:
     if not text:
         return {}
-    import tomllib
+    from balsad.base.toml_loader import load_toml
 
     try:
-        # tomllib needs quadratic time and memory for the parts of a dotted key.
-        if text.count(".") > NESTING_MAX and re.search(rf"\.(?:[^.,=#\n]+\.){{{NESTING_MAX}}}", text):
-            raise NestingError
-        return parse_nested(tomllib.loads, text)
+        return load_toml(text)
     except ValueError as error:
         causes = "; ".join([str(error), *lookalikes(text)[:1]])
         raise Problem("cluster-file", code=USAGE, path=path, reason=causes) from error

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import json
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
@@ -22,6 +21,8 @@ from typing import Any, Final
 
 import tomlkit
 from tomlkit.exceptions import TOMLKitError
+
+from balsad.base.toml_loader import load_toml
 
 KeyPath = tuple[str, ...]
 
@@ -47,9 +48,9 @@ class EditError(ValueError):
 def rewrite(text: str, wanted: Mapping[str, Any]) -> str:
     """The document with the wanted data. The result is parsed again to verify it.
 
-    Raises: EditError; TOMLDecodeError if `text` is not TOML.
+    Raises: EditError; ValueError if `text` is not TOML.
     """
-    changes = list(_differences(tomllib.loads(text), wanted))
+    changes = list(_differences(load_toml(text), wanted))
     newline = "\r\n" if 2 * text.count("\r\n") > text.count("\n") else "\n"
     try:
         for path, value in changes:
@@ -58,10 +59,10 @@ def rewrite(text: str, wanted: Mapping[str, Any]) -> str:
                     text = shorter
             else:
                 text = _Document(text, newline).with_value(path, value)
-            tomllib.loads(text)  # _Document requires valid TOML.
-    except (tomllib.TOMLDecodeError, TOMLKitError) as error:
+            load_toml(text)  # _Document requires valid TOML.
+    except (ValueError, TOMLKitError) as error:
         raise EditError(str(error)) from error
-    if tomllib.loads(text) != wanted:
+    if load_toml(text) != wanted:
         raise EditError("the result differs from the wanted data")
     return text
 
@@ -155,9 +156,9 @@ class _Scanner:
 
 
 def _parse_key(text: str) -> KeyPath:
-    """Split a dotted key into its parts, by letting tomllib parse it as nested tables."""
+    """Split a dotted key into its parts, by parsing it as nested tables."""
     path: list[str] = []
-    table = tomllib.loads(f"{text} = {{}}")
+    table = load_toml(f"{text} = {{}}")
     while table:
         ((key, table),) = table.items()
         path.append(key)

@@ -11,13 +11,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-import yaml
-
 from balsad.balsadm.hosts.model.installers import DEFAULT_SERVICES, DistributionService, Installer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.balsadm.hosts.model.unit import Report
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
+from balsad.base.yaml_loader import load_yaml
 
 _SCRIPT: Final = load_script(__name__, "detection.sh")
 _NOT_FOR_RESET: Final = re.compile(r"s|server|t|(agent-)?token|vpn-auth|datastore-.*|etcd-s3.*|cluster-reset.*")
@@ -73,5 +72,5 @@ def _configured_root(probe: Probe, config: str) -> str | None:
     root = None
     for text in probe.read(config, *sorted(probe.sections["drop-in"])).values():
         with suppress(*PARSE_ERRORS):  # this file does not set it
-            root = str(yaml.safe_load(text)["data-dir"])
+            root = str(load_yaml(text)["data-dir"])
     return root

@@ -46,7 +46,7 @@ class Process:
         settings = replace(self.settings, mounts=mounts)
         if path := settings.config_path:
             source = f"/proc/{self.pid}/root{path}" if self.container_id and not mounts else path
-            if files := probe.read(source):
+            if files := probe.read_config(source):
                 settings = replace(settings, files={path: files[source]})
         server = describe_server(
             settings,

@@ -13,11 +13,9 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
-import yaml
-from yaml.reader import ReaderError
-
 from balsad.base.go.durations import SECOND
 from balsad.base.typed_text import lookalikes
+from balsad.base.yaml_loader import YamlError, YamlLimitError, read_yaml
 from balsad.server.config.flag_kinds import (
     DEBUG,
     FALLBACK,
@@ -32,7 +30,6 @@ from balsad.server.config.flag_kinds import (
     Value,
 )
 from balsad.server.config.flag_table import SETTINGS
-from balsad.server.config.go_yaml import read_yaml
 from balsad.server.config.server_config import ConfigError, FileValueError
 
 Changes = dict[str, Value]
@@ -115,7 +112,7 @@ _VARIABLE: Final = re.compile(r"^(export )?ETCD_[A-Z0-9_]+=", re.MULTILINE)
 def read_config(data: bytes) -> ConfigFile:
     """The settings in a configuration file.
 
-    Raises: ConfigError; FileValueError for invalid URLs; NestingError.
+    Raises: ConfigError; FileValueError for invalid URLs; YamlLimitError.
     """
     text = data.decode(errors="replace").removeprefix("\ufeff")
     hints = lookalikes(text)
@@ -125,8 +122,10 @@ def read_config(data: bytes) -> ConfigFile:
         parsed = read_yaml(data)
         file = ConfigFile(skipped=parsed.skipped)
         _read_top(parsed.value, file)
-    except yaml.YAMLError as problem:
-        reason = f"error converting YAML to JSON: yaml: {_first_line(problem)}"
+    except YamlLimitError:
+        raise
+    except YamlError as problem:
+        reason = f"error converting YAML to JSON: yaml: {problem}"
         raise ConfigError("; ".join([reason, *hints])) from None
     except ConfigError as problem:
         raise ConfigError("; ".join([str(problem), *hints])) from None
@@ -263,13 +262,3 @@ def _json_type(value: object) -> str:
 
 def _mismatch(actual: str, where: str) -> ConfigError:
     return ConfigError(f"error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {actual} into Go {where}")
-
-
-def _first_line(problem: yaml.YAMLError) -> str:
-    if isinstance(problem, ReaderError):
-        return f"{problem.reason} (at position {problem.position}): save the file as UTF-8"
-    mark = getattr(problem, "problem_mark", None)
-    reason = getattr(problem, "problem", None) or str(problem).partition("\n")[0]
-    if "'\\t'" in str(reason):
-        reason = f"{reason}: indent with spaces, not tabs"
-    return f"line {mark.line + 1}: {reason}" if mark is not None else str(reason)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, cast
 
 from balsad.base.go.flags import HelpRequested, ParsedLine, UsageError, parse_bool, split_line
-from balsad.base.small_files import SETTINGS_BYTES_MAX, NestingError, read_small_file
+from balsad.base.small_files import SETTINGS_BYTES_MAX, read_small_file
 from balsad.server.config.build_info import form_note
 from balsad.server.config.checks import UNSET_ADVERTISE_URLS, check
 from balsad.server.config.environment import read_environment
@@ -160,11 +160,12 @@ def _from_file(path: str, loaded: Loaded) -> ServerConfig:
         reason = (problem.strerror or str(problem)).lower()
         raise ConfigError(f"open {path}: {reason}") from None
     # Import YAML lazily: few members use a configuration file.
+    from balsad.base.yaml_loader import YamlLimitError
     from balsad.server.config.config_file import read_config
 
     try:
         config_file = read_config(data)
-    except NestingError as problem:
+    except YamlLimitError as problem:
         raise ConfigError(f"{path}: {problem}") from None
     loaded.notes += [
         Note("warn", "part of the configuration file is ignored", {"path": path, "reason": sentence})

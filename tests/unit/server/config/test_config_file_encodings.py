@@ -140,7 +140,9 @@ def test_a_file_can_name_revocation_lists(tmp_path: Path) -> None:
 
 
 def test_an_out_of_range_number(tmp_path: Path) -> None:
-    assert "cannot unmarshal number inf" in load_file(tmp_path, b"snapshot-count: 1e999").problem
+    for number in (b"1e999", b"9" * 400):  # to Go's YAML, these are strings
+        assert "cannot unmarshal string" in load_file(tmp_path, b"snapshot-count: " + number).problem
+    assert "cannot unmarshal number inf" in load_file(tmp_path, b"snapshot-count: .inf").problem
 
 
 @pytest.mark.parametrize("text", ['#[Member]\nETCD_NAME="a"\nETCD_DATA_DIR="/data"\n', "export ETCD_NAME=a\n"])

@@ -7,10 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from http.client import HTTPS_PORT
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
-import yaml
 from cryptography import x509
 
 from balsad.balsadm.base import pem
@@ -19,7 +18,8 @@ from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.base.go.errors import reason
-from balsad.base.small_files import SETTINGS_BYTES_MAX, parse_nested, read_small_file
+from balsad.base.small_files import SETTINGS_BYTES_MAX, read_small_file
+from balsad.base.yaml_loader import load_yaml
 
 LOCAL_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf")
 """These name the API server of their own host. The others may name a load balancer."""
@@ -47,13 +47,9 @@ def read_settings(path: Path) -> str:
     return read_small_file(path, SETTINGS_BYTES_MAX).decode(errors="replace")
 
 
-def _parse_yaml(text: str) -> Any:
-    return parse_nested(yaml.safe_load, text)
-
-
 def parse_api_server(root: Path, manifest_text: str) -> ApiServer:
     """Parse the manifest of a static pod. Raises one of PARSE_ERRORS."""
-    container = _parse_yaml(manifest_text)["spec"]["containers"][0]
+    container = load_yaml(manifest_text)["spec"]["containers"][0]
     command = [*(container.get("command") or ()), *(container.get("args") or ())]
     flags = {name: value for name, value, _, _ in unit.flags([str(word) for word in command])}
     image, _, _digest = container["image"].partition("@")
@@ -63,7 +59,7 @@ def parse_api_server(root: Path, manifest_text: str) -> ApiServer:
 
 def read_kubeconfig_user(path: Path) -> dict[str, str]:
     """Read the credentials of a kubeconfig's first user. Raises OSError, or one of PARSE_ERRORS."""
-    return dict(_parse_yaml(read_settings(path))["users"][0]["user"])
+    return dict(load_yaml(read_settings(path))["users"][0]["user"])
 
 
 def read_certificate(path: Path) -> x509.Certificate | Unknown:
@@ -89,7 +85,7 @@ def read_endpoints(root: Path, kubeconfigs: Sequence[str]) -> dict[tuple[str, in
     paths: dict[tuple[str, int], list[str]] = {}
     for name in kubeconfigs:
         try:
-            url = _parse_yaml(read_settings(root / name))["clusters"][0]["cluster"]["server"]
+            url = load_yaml(read_settings(root / name))["clusters"][0]["cluster"]["server"]
             endpoint = hostname_of(url), urlsplit(url).port or HTTPS_PORT
         except (OSError, *PARSE_ERRORS):  # not every host has every kubeconfig
             continue

@@ -18,6 +18,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.hosts.model.unit import ending_in_newline
 from balsad.base.go.durations import SECOND
 from balsad.base.go.flags import parse_bool, parse_seconds
+from balsad.base.yaml_loader import YamlError, compose_yaml, load_yaml
 from balsad.server.config.flag_table import FLAGS
 
 _CLIENT, _PEER = "client-transport-security", "peer-transport-security"
@@ -63,8 +64,7 @@ def read_values(text: str) -> dict[str, str]:
         return str(value).lower() if isinstance(value, bool) else str(value)
 
     entries: dict[str, object] = {}
-    # Unlike PyYAML, etcd accepts tabs between tokens and ignores further documents.
-    for key, value in (next(yaml.safe_load_all(text.replace("\t", " ")), None) or {}).items():
+    for key, value in (load_yaml(text.replace("\t", " ")) or {}).items():
         if key in (_CLIENT, _PEER):
             entries |= {_SETTINGS[key, name]: item for name, item in (value or {}).items() if (key, name) in _SETTINGS}
         elif key not in _KEYS:
@@ -75,8 +75,8 @@ def read_values(text: str) -> dict[str, str]:
 def describe_parse_error(path: str, error: Exception, reason: str = "not a valid pod") -> dict[str, Any]:
     """The facts for a message about a YAML file. They quote nothing of it, because it may hold secrets."""
     line = 1
-    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
-        line, reason = error.problem_mark.line + 1, str(error.problem)
+    if isinstance(error, YamlError):
+        line, reason = error.line or 1, error.reason
     return {"path": path, "line": line, "reason": reason, "command": f"cat -n {quote(path)}"}
 
 
@@ -87,7 +87,7 @@ def yaml_entry(mapping: Any, key: str) -> tuple[Any, Any]:
 
 def yaml_scalar(value: str) -> str:
     """Write a string as YAML, with quotes unless it reads back unchanged without them."""
-    is_plain = re.fullmatch(r"[\w./-][\w@+=:,./-]*[\w/]", value) and yaml.safe_load(value) == value
+    is_plain = re.fullmatch(r"[\w./-][\w@+=:,./-]*[\w/]", value) and load_yaml(value) == value
     return value if is_plain else json.dumps(value)
 
 
@@ -119,11 +119,11 @@ def set_value(text: str, name: str, value: str | None) -> str:
     The text is edited at the positions of PyYAML's nodes. "Flow style" is YAML in braces, such as JSON.
     """
     text = ending_in_newline(text)
-    mapping: Any = next(yaml.compose_all(text.replace("\t", " ")), None)
+    mapping: Any = compose_yaml(text.replace("\t", " "))
     section, key = key_of(name)
     scalar = "" if value is None else _config_scalar(name, value)
     if mapping.flow_style and scalar:  # JSON stays JSON
-        scalar = json.dumps(yaml.safe_load(scalar))
+        scalar = json.dumps(load_yaml(scalar))
 
     # Enter the setting's section, and create that if necessary.
     if section:

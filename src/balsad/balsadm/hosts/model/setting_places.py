@@ -9,10 +9,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import yaml
-
 from balsad.balsadm.hosts.model.config_file import key_of, yaml_entry
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
+from balsad.base.yaml_loader import YamlError, compose_yaml
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,10 +42,10 @@ def locate_setting(settings: MemberSettings, name: str) -> list[SettingPlace]:
 def _find_in_config_file(settings: MemberSettings, name: str) -> SettingPlace | None:
     path, keys = settings.config_path, [key for key in key_of(name) if key]
     try:
-        node = next(yaml.compose_all(settings.files[path].replace("\t", " ")), None)
+        node = compose_yaml(settings.files[path].replace("\t", " "))
         for key in keys:
             key_node, node = yaml_entry(node, key)
-    except (yaml.YAMLError, LookupError, AttributeError, TypeError, ValueError):  # the file does not have the key
+    except (YamlError, LookupError, AttributeError, TypeError, ValueError):  # the file does not have the key
         return None
     return SettingPlace(".".join(keys), path, key_node.start_mark.line + 1)
 

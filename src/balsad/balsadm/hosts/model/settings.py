@@ -13,16 +13,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
-import yaml
-
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import config_file, unit
 from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.base.yaml_loader import YamlError
 
 Changes = Mapping[str, str | None]
 """New values by setting; None removes a setting."""
 
-PARSE_ERRORS: Final = (yaml.YAMLError, ValueError, KeyError, IndexError, TypeError, AttributeError)
+PARSE_ERRORS: Final = (YamlError, ValueError, KeyError, IndexError, TypeError, AttributeError)
 SERVER_NAME: Final = re.compile(r"(etcd|balsad)([-_.]?v?\d[\w.-]*|[-_.](bin|real))?")
 _PREFIX: Final = "ETCD_"
 

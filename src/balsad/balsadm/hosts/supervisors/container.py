@@ -234,7 +234,7 @@ def describe_container(probe: Probe, container: Container, units: Sequence[EtcdS
     )
     if not settings.is_direct and not container.environ.keys() & _SERVER_ENVIRONMENT:
         return None
-    settings = replace(settings, files=probe.read(settings.config_path))
+    settings = replace(settings, files=probe.read_config(settings.config_path))
     server = describe_server(
         settings, source=f"container {container.name}", user=container.user, hides_user=container.hides_user
     )

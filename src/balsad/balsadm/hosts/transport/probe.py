@@ -12,6 +12,7 @@ from typing import Final
 
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import Script, load_script
+from balsad.base.small_files import SETTINGS_BYTES_MAX
 
 _SCRIPT: Final = load_script(__name__, "probe.sh")
 
@@ -47,3 +48,11 @@ class Probe:
         if new := [path for path in paths if path not in known]:
             self.ask(Script().call("show", *new))
         return {path: self.sections["file"][path] for path in paths if path in self.sections["file"]}
+
+    def read_config(self, path: str) -> dict[str, str]:
+        """Like `read`, for a server's YAML file. Of a larger file, it fetches just enough for the loader to refuse."""
+        if self.has("file", path):
+            return self.read(path)
+        if path and not any(self.has(kind, path) for kind in ("file-start", "missing", "denied")):
+            self.ask(Script().call("show_start", str(SETTINGS_BYTES_MAX + 1), path))
+        return {path: self.sections["file-start"][path]} if self.has("file-start", path) else {}

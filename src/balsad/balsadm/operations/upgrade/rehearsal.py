@@ -26,6 +26,7 @@ from balsad.balsadm.cluster.cluster_client import LONG_S, BlockingClient
 from balsad.balsadm.hosts.model.release import Release, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.operations.engine.rolling import VerifiedBackup
+from balsad.base.yaml_loader import load_yaml
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError
@@ -68,7 +69,7 @@ class PortableSettings:
             return {name: value for name, value in values.items() if not _OF_HOST.fullmatch(name)}
 
         if settings.config_path:
-            config = yaml.safe_load(settings.files[settings.config_path]) or {}
+            config = load_yaml(settings.files[settings.config_path]) or {}
             return cls(flags=portable(settings.flags), environ={}, config=portable(config))
         names = map(variable_name, portable(settings.values))
         environ = {name: settings.environ[name] for name in names if name in settings.environ}

@@ -33,6 +33,7 @@ from balsad.balsadm.hosts.model.settings import (
 from balsad.balsadm.hosts.programs import config_keys, flag_error
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
+from balsad.base.yaml_loader import YamlLimitError
 from balsad.server.config.checks import check
 from balsad.server.config.config_file import read_config
 from balsad.server.config.flag_table import FLAGS
@@ -132,6 +133,8 @@ class _StartCheck:
             text = text.replace("\t", " ")
         try:
             read_config(text.encode(errors="replace"))
+        except YamlLimitError as error:
+            return f"error converting YAML to JSON: yaml: {error}"
         except (ConfigError, FileValueError) as error:
             keys = dict.fromkeys(re.findall(r"(?m)^([\w-]+):", text), "")
             # A release ignores a key that it does not know, whatever its value.

@@ -14,11 +14,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
-import yaml
-
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.config_file import yaml_entry, yaml_scalar
 from balsad.balsadm.hosts.model.settings import MemberSettings, server_arguments
+from balsad.base.yaml_loader import compose_yaml, load_yaml
 
 _KUBEADM_URLS: Final = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 """kubeadm finds the members through this annotation when it joins, upgrades or resets a node."""
@@ -38,7 +37,7 @@ class PodSettings(MemberSettings):
     @classmethod
     def parse(cls, manifest: str, text: str) -> Self:
         """Raises one of PARSE_ERRORS unless the pod runs a server."""
-        pod = yaml.safe_load(text)["spec"]
+        pod = load_yaml(text)["spec"]
         commands = [_command(container) for container in pod["containers"]]
         index = [server_arguments(command) is not None for command in commands].index(True)
         container = pod["containers"][index]
@@ -117,7 +116,7 @@ class PodSettings(MemberSettings):
 
     def _node(self, *keys: str) -> Any:
         """Return the YAML node at this path of keys in the manifest. Raises IndexError if there is none."""
-        node = yaml.compose(self.files[self.manifest])
+        node = compose_yaml(self.files[self.manifest])
         for key in keys:
             node = yaml_entry(node, key)[1]
         return node

@@ -14,8 +14,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
-import yaml
-
 from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, quote
@@ -40,6 +38,7 @@ from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
+from balsad.base.yaml_loader import load_yaml
 
 KUBEADM_MANIFEST: Final = "/etc/kubernetes/manifests/etcd.yaml"
 _RUNTIME_PREFIX: Final = re.compile(r"^\S+ std(?:out|err) [FP] ")
@@ -133,7 +132,7 @@ class StaticPodSupervisor(ShellSupervisor):
         manifest = self.host.manifest
         text = read_file(self._machine, manifest) or read_file(self._machine, self.stopped_path(manifest)) or ""
         try:
-            pod = yaml.safe_load(text)
+            pod = load_yaml(text)
             container = pod["spec"]["containers"][PodSettings.parse(manifest, text).container_index]["name"]
             prefix = f"{pod['metadata'].get('namespace', 'default')}_{pod['metadata']['name']}-"
         except PARSE_ERRORS:
@@ -223,7 +222,7 @@ def read_pods(probe: Probe) -> list[EtcdServer]:
 def _describe_pod(probe: Probe, path: str, manifest: str, text: str) -> EtcdServer:
     """The server of the file at `path`, which the kubelet would read as `manifest`. Raises one of PARSE_ERRORS."""
     settings = PodSettings.parse(manifest, without_start_mark(text))
-    settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
+    settings = replace(settings, files={**settings.files, **probe.read_config(settings.config_path)})
     return describe_server(settings, source=path, manifest=manifest, user=settings.user)
 
 

@@ -312,7 +312,7 @@ def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings
         specifiers = unit.learn_specifiers(settings.exec_start[1].value, report.command)
         if specifiers is not None:
             settings = replace(settings, specifiers=specifiers)
-            return replace(settings, files={**settings.files, **probe.read(settings.config_path)})
+            return replace(settings, files={**settings.files, **probe.read_config(settings.config_path)})
     return None
 
 

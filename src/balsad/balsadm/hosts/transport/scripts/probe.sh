@@ -17,3 +17,9 @@ show() {
         else section missing "$shown"; fi
     done
 }
+# BYTES PATH. Any user's process can name the path. Files in /proc have the size 0, and some never end a read.
+show_start() {
+    if is_denied "$2"; then section denied "$2"
+    elif [ -f "$2" ]; then section file-start "$2"; if [ -s "$2" ]; then head -c "$1" "$2"; fi
+    else section missing "$2"; fi
+}
