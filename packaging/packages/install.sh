@@ -10,6 +10,3 @@ if [ -d /run/systemd/system ]; then
         echo "balsad: settings of etcd are in /etc/default/etcd; to start it: systemctl enable --now etcd"
     fi
 fi
-if [ -e /var/lib/dpkg/info/etcd-server.postrm ]; then
-    echo "balsad: do not purge the package etcd-server: that would delete /var/lib/etcd"
-fi

@@ -137,6 +137,7 @@ Description: {package.summary}
     if package is BALSAD:
         control |= {
             "conffiles": "/etc/default/etcd\n",
+            "preinst": f"#!/bin/sh\nset -e\n{(PACKAGING / 'protect.sh').read_text()}",
             "postinst": f'#!/bin/sh\nset -e\n[ "$1" = configure ] || exit 0\n{(PACKAGING / "install.sh").read_text()}',
             "prerm": f'#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{(PACKAGING / "remove.sh").read_text()}',
             "postrm": f"#!/bin/sh\n{RELOAD}\n",
