@@ -120,10 +120,11 @@ class UpgradeCheck:
             return
         target = self.target
         if not target.balsad:
-            # A warning only: the way back to etcd stays open.
+            # Not an error: the way back to etcd stays open to an operator who accepts the risk.
             has_balsad = any(member.release.balsad for member in self.members)
             if has_balsad and len(numbers(target.version)) > 2 and (minimum := _missing_patch(target.version)):
-                yield Finding(id="upgrade-to-old-patch", remedy="", facts={"found": target.version, "minimum": minimum})
+                facts = {"found": target.version, "minimum": minimum}
+                yield Finding(id="upgrade-to-old-patch", remedy="", facts=facts, is_risk=True)
             return
         switched = {member.name for member in selected}
         for member in self.members:

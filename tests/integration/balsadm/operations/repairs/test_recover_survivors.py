@@ -228,7 +228,8 @@ def test_a_former_host_that_cannot_be_read_is_not_taken_to_be_empty(monkeypatch:
     ]
 
     refuse_newer_elsewhere(output, chosen, [], known)
-    assert output.find.call_args.args == ("former-place-unread",)
+    (finding,) = output.report.call_args.args
+    assert (finding.id, finding.is_risk) == ("former-place-unread", True)
 
     failure.refused(Refusal("ssh old true"))
     with pytest.raises(Problem, match="login-refused") as caught:

@@ -26,7 +26,7 @@ def warnings_for(monkeypatch):
         output = Mock()
         monkeypatch.setattr(search, "read_positions", Mock(return_value=[replace(CHOSEN, **fields)], side_effect=error))
         search.refuse_newer_elsewhere(output, CHOSEN, [current], [known])
-        return [call.args[0] for call in output.find.call_args_list]
+        return [call.args[0].id for call in output.report.call_args_list]
 
     return compare
 

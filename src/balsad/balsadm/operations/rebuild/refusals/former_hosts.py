@@ -5,13 +5,14 @@ The planner of a rebuild calls it if balsadm has chosen the source itself: witho
 the former host                              the rebuild
 has a newer log or db of this cluster        is refused, and both places are named
 is up, and refuses the login                 is refused until the operator gets access, or names the source
-does not respond, or has unreadable files    continues with a warning: most former hosts are gone for good
+does not respond, or has unreadable files    states that risk, which --yes alone does not accept
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, former_addresses, newest
 from balsad.balsadm.hosts.evidence import PermissionMissing
@@ -77,7 +78,8 @@ def _is_newer(former: DataPosition, chosen: DataPosition) -> bool:
 
 
 def _warn_unread(output: Reporter, name: str, place: str, reason: str) -> None:
-    output.find("former-place-unread", about=name, place=place, reason=reason.rstrip("."))
+    facts = {"place": place, "reason": reason.rstrip(".")}
+    output.report(Finding(id="former-place-unread", about=name, remedy="", facts=facts, is_risk=True))
 
 
 def _former_members(known: Sequence[Membership], cluster_id: str) -> list[KnownMember]:
