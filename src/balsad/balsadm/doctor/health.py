@@ -87,6 +87,10 @@ def examine(
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
         facts = with_gateway_findings(facts, survey.visits, sources.session.connection)
+        if facts.has_users:
+            from balsad.balsadm.doctor.peer_port import with_peer_port_finding
+
+            facts = with_peer_port_finding(facts, survey.visits, sources.session.connection)
 
     findings = diagnose(facts, ids)
     facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))

@@ -19,6 +19,7 @@ from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import launcher
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
+from balsad.balsadm.cluster.members import has_authentication
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
@@ -102,16 +103,17 @@ def issue(context: Context) -> None:
     files = ClientFiles.of(context.flags.text("to-dir"), name)
     if context.given("days") and days < 1:
         raise Problem("cert-days", code=USAGE, flag="days")
-    inventory = _inspect(context, connect(context.session, may_be_down=True))
+    cluster = connect(context.session, may_be_down=True)
+    inventory = _inspect(context, cluster)
+    versions = [member.status.version for member in cluster.probe_if_up() if member.status is not None]
+    has_roles = not versions or cluster.run(has_authentication(cluster.client)) is not False
     keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
-    issued = issue_client_certificate(inventory, name, days, keys)
+    issued = issue_client_certificate(inventory, name, days, keys, has_roles=has_roles, versions=versions)
     write_client_files(files, issued)
     expires = pem.expiry(issued.pair.certificate)
     output.result.update(name=name, **asdict(files), expires=expires.isoformat())
     output.say("certs.issued", name=name, date=f"{expires:%Y-%m-%d}")
     output.table(("role", "file"), [("--cert", files.cert), ("--key", files.key), ("--cacert", files.cacert)])
-    if issued.can_use_peer_port:
-        output.find("peer-port-accepts-clients", about=name)
 
 
 def install(context: Context) -> None:

@@ -51,13 +51,13 @@ def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
     return {finding_id: Check(recovery.from_backup_target(finding_id), (BACKUPS,), in_status=True, **fields)}
 
 
-def _from_hosts(finding_id: str, **fields: Any) -> dict[str, Check]:
-    """Declare a finding that `doctor.hosts` or `doctor.gateway` makes."""
+def _from_hosts(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
+    """Declare a finding that `doctor.hosts`, `doctor.gateway` or `doctor.peer_port` makes."""
 
     def select(facts: Facts) -> list[Finding]:
         return [finding for finding in facts.host_findings if finding.id == finding_id]
 
-    return {finding_id: Check(select, (HOSTS,), **fields)}
+    return {finding_id: Check(select, (HOSTS, *needs), **fields)}
 
 
 def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
@@ -210,6 +210,7 @@ CHECKS: Final[dict[str, Check]] = {
         alerting=Alerting.ONE_PER_CLUSTER | Alerting.WITH_PREFIXES,
     ),
     "open-to-all": Check(setup.open_to_all, (USERS,), severity=WARNING, alerting=Alerting.ONE_PER_CLUSTER),
+    **_from_hosts("peer-port-open", USERS, severity=WARNING, alerting=Alerting.ONE_PER_CLUSTER),
     # ---- speed
     "applied-behind": Check(resources.applied_behind, severity=WARNING, alerting=Alerting.EXPECTED_OF_RESTART),
     **_from_sample("disk-stalled", explains=("leader-changes",), explains_of_member=("member-down", "applied-behind")),

@@ -19,10 +19,11 @@ from cryptography import x509
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, new_private_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
-from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES, allowed_names
 from balsad.balsadm.operations.certs.inventory import Inventory, Role, Trust
 from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.certs.peer_port import find_open_peer_port
 from balsad.base.small_files import read_small_file
 from balsad.base.tls import generate
 
@@ -50,30 +51,51 @@ class ClientCertificate:
     pair: generate.KeyPair
     server_cas: Sequence[x509.Certificate]
     """The CAs with which the client verifies the members."""
-    can_use_peer_port: bool
-    """Whether a member cannot tell it from another member."""
 
 
-def issue_client_certificate(inventory: Inventory, name: str, days: int, keys: Sequence[KeyFile]) -> ClientCertificate:
+def issue_client_certificate(
+    inventory: Inventory,
+    name: str,
+    days: int,
+    keys: Sequence[KeyFile],
+    *,
+    has_roles: bool,
+    versions: Sequence[str] = (),
+) -> ClientCertificate:
     """Create a key, and have it signed for the common name `name`. `keys` are CA keys that the operator has named.
 
     It is refused if a member restricts the host names of clients, or would accept this name as that of a peer.
+    `has_roles`: whether authentication may be enabled. An open peer port is then refused, too. `versions` are the
+    members' releases.
     """
     servers = [member.server for member in inventory.members if member.server is not None]
     issuer = _find_client_issuer(inventory, keys)
     if hostnames := next(filter(None, (server.flags.get("client-cert-allowed-hostname") for server in servers)), ""):
         raise Problem("client-names-restricted", code=REFUSED, names=hostnames)
-    is_peer_ca = any(_contains(bundle, issuer.certificate) for bundle in _bundles(inventory, Trust.PEERS))
-    if is_peer_ca and any(name in _allowed_peer_names(server) for server in servers):
+    is_peer_ca = any(_contains(bundle, issuer.certificate) for bundle in inventory.bundles(Trust.PEERS))
+    if is_peer_ca and any(name in allowed_names(server.flags.get(ALLOWED_NAMES, "")) for server in servers):
         raise Problem("client-name-of-members", code=REFUSED, name=name)
+    if has_roles:
+        _refuse_open_peer_port(inventory, issuer, name, versions)
     for file in inventory.files:
         if any(use.trust is Trust.CLIENTS for use in file.uses):
             require_same_clock(file.machine)
     # Only the key, subject and usages of the template are used.
     template = generate.issue(generate.create_ca("template", days=1), name, days=1)
     pair = generate.KeyPair(issuer.issue(template.certificate, days=days), template.key)
-    can_use_peer_port = is_peer_ca and not all(map(_checks_peer_names, servers))
-    return ClientCertificate(pair, _server_cas(inventory) or [issuer.certificate], can_use_peer_port)
+    return ClientCertificate(pair, _server_cas(inventory) or [issuer.certificate])
+
+
+def _refuse_open_peer_port(inventory: Inventory, issuer: Issuer, name: str, versions: Sequence[str]) -> None:
+    """Refuse a certificate with which its user could bypass their roles."""
+    if inventory.failures:  # that member may accept it
+        raise next(iter(inventory.failures.values()))
+    port = find_open_peer_port(inventory, [issuer.certificate], versions)
+    if port is None:
+        return
+    if port.obstacle:
+        raise Problem(f"peer-port-{port.obstacle}", code=REFUSED, name=name, **port.facts)
+    raise Problem("peer-port-open", code=REFUSED, name=name, **port.facts).suggest(port.remedy)
 
 
 def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer:
@@ -81,7 +103,7 @@ def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer
 
     A CA that the peers do not trust is preferred, because its certificates cannot act as a member.
     """
-    bundles, peer_bundles = _bundles(inventory, Trust.CLIENTS), _bundles(inventory, Trust.PEERS)
+    bundles, peer_bundles = inventory.bundles(Trust.CLIENTS), inventory.bundles(Trust.PEERS)
     if not bundles:
         raise next(iter(inventory.failures.values()), Problem("no-client-ca", code=REFUSED))
     trusted = [ca for ca in bundles[0] if all(_contains(bundle, ca) for bundle in bundles)]
@@ -99,22 +121,8 @@ def _find_client_issuer(inventory: Inventory, keys: Sequence[KeyFile]) -> Issuer
     raise Problem("no-client-ca-key", code=REFUSED, **missing[0].facts)
 
 
-def _bundles(inventory: Inventory, trust: Trust) -> list[tuple[x509.Certificate, ...]]:
-    """Return the certificates of each readable CA file that verifies this kind of party."""
-    files = (file for file in inventory.files if any(use.trust is trust for use in file.uses))
-    return [file.certificates for file in files if file.certificates]
-
-
 def _contains(bundle: Sequence[x509.Certificate], ca: x509.Certificate) -> bool:
     return any(pem.have_same_key(ca, other) for other in bundle)
-
-
-def _allowed_peer_names(server: EtcdServer) -> list[str]:
-    return [name.strip() for name in server.flags.get("peer-cert-allowed-cn", "").split(",")]
-
-
-def _checks_peer_names(server: EtcdServer) -> bool:
-    return bool(server.flags.get("peer-cert-allowed-cn") or server.flags.get("peer-cert-allowed-hostname"))
 
 
 def _server_cas(inventory: Inventory) -> list[x509.Certificate]:

@@ -15,6 +15,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import pki
+from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES, allowed_names
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
 
@@ -60,9 +61,9 @@ def _name_defects(inventory: Inventory, file: CertificateFile) -> list[Finding]:
     name = pem.common_name(file.certificates[0])
     connecting = {use.member for use in file.uses if use.role is Role.PEER_CLIENT}
     for member in inventory.members:
-        allowed = member.server.flags.get("peer-cert-allowed-cn", "") if member.server else ""
+        allowed = member.server.flags.get(ALLOWED_NAMES, "") if member.server else ""
         is_presented_to_member = bool(connecting - {member.name})
-        if allowed and is_presented_to_member and name not in map(str.strip, allowed.split(",")):
+        if allowed and is_presented_to_member and name not in allowed_names(allowed):
             facts = {"name": name or "-", "member": member.name, "allowed": allowed}
             return [Finding(id="cert-name-not-allowed", severity="error", about=str(file), remedy="", facts=facts)]
     return []

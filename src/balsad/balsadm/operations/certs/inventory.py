@@ -133,6 +133,11 @@ class Inventory:
         needed = {_VERIFIED_BY.get(role) for role in file.roles} - {None}
         return [other for other in self.files if other.certificates and any(use.trust in needed for use in other.uses)]
 
+    def bundles(self, trust: Trust) -> list[tuple[x509.Certificate, ...]]:
+        """The certificates of each readable CA file that verifies this kind of party."""
+        files = (file for file in self.files if any(use.trust is trust for use in file.uses))
+        return [file.certificates for file in files if file.certificates]
+
     def is_running(self, member: str) -> bool:
         return any(item.name == member and item.server and item.server.pid for item in self.members)
 
