@@ -6,7 +6,9 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+from balsad.balsadm.cluster.key_sample import sample_of
 from balsad.balsadm.cluster.member_records import Progress, note, read_notes, read_progress
+from balsad.client.messages import KeyValue, RangeResponse, StatusResponse
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLE = FORMAT_SAMPLES / "cluster" / "clusters.members.json"
@@ -30,3 +32,11 @@ def test_the_recorded_revision_loads_and_survives_a_change_of_members(tmp_path: 
     assert note(path, "prod", replace(stored, members=(replace(stored.members[0], name="m2"),)))
 
     assert read_progress(path, "prod") == Progress(cluster_id=stored.cluster_id, revision=501, at=stored.at)
+
+
+def test_a_recorded_sample_of_keys_still_matches_the_same_keys() -> None:
+    page = RangeResponse(kvs=[KeyValue(key=b"/orders/1", create_revision=2, mod_revision=17, version=16)], count=1)
+
+    progress = read_progress(str(SAMPLE.with_name("keys.members.json")), "prod")
+
+    assert progress.keys == sample_of(page, 17, 1000, StatusResponse(raftTerm=2, raftAppliedIndex=24))

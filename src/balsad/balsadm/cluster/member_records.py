@@ -6,11 +6,13 @@
     {"format": 1, "clusters": {"prod": [{"cluster_id": "1ffab5c9fbd3e060", "index": 4711, "at": "2026-12-18T15:00:04Z",
       "source": "backup run", "members": [{"name": "etcd01", "id": "bd44b980d536ebb1", "peer_urls": ["https://..."],
       "client_urls": ["https://..."], "is_learner": false}]}]},
-     "progress": {"prod": {"cluster_id": "1ffab5c9fbd3e060", "revision": 90210, "at": "2027-01-04T09:12:55Z"}}}
+     "progress": {"prod": {"cluster_id": "1ffab5c9fbd3e060", "revision": 90210, "at": "2027-01-04T09:12:55Z",
+      "keys": {"revision": 90210, "term": 4, "index": 90388, "count": 2, "limit": 1000, "digest": "0c1f7e55a2d9",
+      "created": "5be1c07a9d34:2 e80a41f6c3b7:17"}}}}
 
 A member with stale data reports an old member list. Within one cluster, the higher index wins.
 The functions below call these member lists *notes*.
-`progress` is optional. It has a revision that the cluster has served: see progress_record.py.
+`progress` is optional. It has a revision that the cluster has served, and a sample of its keys: see progress_record.py.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.files import PUBLIC_FILE, replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.cluster.key_sample import KeySample
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.base.small_files import parse_json, read_small_file
 from balsad.client.messages import Member, MemberListResponse
@@ -89,6 +92,8 @@ class Progress:
     cluster_id: str
     revision: int
     at: str
+    keys: KeySample | None = None
+    """Of this revision or an earlier one. None if the keys could not be read, and in the records of 0.8.0."""
 
 
 def membership_of(seen: Sequence[MemberStatus], source: str) -> Membership:

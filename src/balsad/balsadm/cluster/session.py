@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.cluster.member_records import Membership
     from balsad.balsadm.cluster.members import MemberStatus
-    from balsad.balsadm.cluster.progress_record import ProgressRecord, Setback
+    from balsad.balsadm.cluster.progress_record import ProgressRecord, SampleCheck, Setback
     from balsad.balsadm.config.cluster_file import ClusterFile
     from balsad.client.client import Client
     from balsad.client.loops import SmallLoop
@@ -240,21 +240,27 @@ class ClusterSession:
         seen = self.call(probe_cluster(self.client, self.timeout_s))
         if in_doubt(seen):
             refine_verdicts(seen, page_tls(self.connection))
-        self.setback = None if record is None else record.compare(seen)
+        self.setback = None if record is None else self.call(record.compare(self.client, seen))
         self.note_members(seen)
         return seen
 
     def accept_setback(self) -> None:
         """Record that the operator keeps the cluster, although it has gone back. Raises Problem."""
         if self.setback is not None and (record := self._progress_record()) is not None:
-            record.accept(self.probe())
+            self.call(record.accept(self.client, self.probe()))
             self.setback = None
 
     def _progress_record(self) -> ProgressRecord | None:
         from balsad.balsadm.cluster.progress_record import ProgressRecord
 
         cluster = self.connection.cluster
-        return ProgressRecord(cluster) if cluster is not None and cluster.path else None
+        return ProgressRecord(cluster, self._sample_check) if cluster is not None and cluster.path else None
+
+    @cached_property
+    def _sample_check(self) -> SampleCheck:
+        from balsad.balsadm.cluster.progress_record import SampleCheck
+
+        return SampleCheck()
 
     def note_members(self, seen: Sequence[MemberStatus], *, is_new: bool = False) -> None:
         """Remember who belongs to the cluster. `is_new`: it was recreated with another ID."""

@@ -283,7 +283,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         TableRule(
             history_choice.went_back,
             (Id.WENT_BACK,),
-            "The cluster is behind a revision at which balsadm has seen it, and no copy has the missing writes",
+            "The cluster lacks a state in which balsadm has seen it, and no copy has the missing writes",
             "`--from FILE`; `--from MEMBER` if it was recreated on purpose",
         ),
     ),

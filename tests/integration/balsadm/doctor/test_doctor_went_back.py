@@ -13,6 +13,7 @@ from balsad.balsadm.survey.situations import situations
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.surveys import survey
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.waiting import TIMEOUT_S
 
 
 def errors(*command):
@@ -39,6 +40,26 @@ def test_an_emptied_cluster_is_reported_until_the_operator_keeps_it(tmp_path, mo
 
         keep = refused["next"][-1].split()[1:]
         assert errors(*keep, "--yes")[1]["code"] == 0
+        assert errors("status")[0] == []
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_heartbeats_and_compaction_do_not_hide_an_emptied_cluster(tmp_path, monkeypatch):
+    with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
+        for number in range(20):
+            cluster.put(f"orders/{number}", "paid")
+        assert errors("status")[0] == []
+        cluster.recreate()
+        for number in range(30):
+            cluster.put("pulse", str(number))
+        assert errors("status")[0] == ["went-back"]
+        client = cluster.client()
+        cluster.loop.run(client.kv.compact(30, timeout=TIMEOUT_S))
+        cluster.loop.run(client.close())
+        assert errors("status")[0] == ["went-back"]
+
+        assert errors("recover", "--from", "m1", "--yes")[1]["code"] == 0
         assert errors("status")[0] == []
 
 

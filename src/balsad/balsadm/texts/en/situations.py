@@ -286,6 +286,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.went-back": "{name} serves requests, but has lost data.",
     "finding.went-back.revision": "{about} is at revision {present}, but was at revision {earlier} at {seen_at}. Its members have started on empty directories or on old data.",
     "finding.went-back.index": "The log of {about} ends at index {present}, but was at index {earlier} at {seen_at}. Its members have started on empty directories or on old data.",
+    "finding.went-back.history": "{about} no longer has the history that balsadm saw at {seen_at}: it has reached revision {earlier} again, with other keys. Its members have started on empty directories or on old data.",
     "situation.went-back": "Check the members' data-dir setting and their disks. ¶If the data is gone, name a snapshot file, a backup or a copied data directory:",
     "otherwise.went-back": "If the cluster was recreated on purpose, keep it as it is:",
     "problem.record-unwritable": "Could not record the choice in {path}. Run the command as the owner of that directory.",

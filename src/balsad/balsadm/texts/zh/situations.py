@@ -286,6 +286,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.went-back": "{name} 正在提供服务，但丢失了数据。",
     "finding.went-back.revision": "{about} 当前的修订版本是 {present}，而在 {seen_at} 是 {earlier}。它的成员是在空目录或旧数据上启动的。",
     "finding.went-back.index": "{about} 的日志止于索引 {present}，而在 {seen_at} 已到索引 {earlier}。它的成员是在空目录或旧数据上启动的。",
+    "finding.went-back.history": "{about} 已不再具有 balsadm 在 {seen_at} 见到的历史：它再次到达了修订版本 {earlier}，但键不同。它的成员是在空目录或旧数据上启动的。",
     "situation.went-back": "请检查成员的 data-dir 配置和磁盘。¶如果数据已不存在，请指定快照文件、备份或复制出的数据目录：",
     "otherwise.went-back": "如果集群是有意重新创建的，请保持现状：",
     "problem.record-unwritable": "无法将此选择记录到 {path}。请以该目录所有者的身份运行此命令。",
