@@ -249,6 +249,7 @@ EXAMPLES = [
         "went-back",
         "recover --from FILE",
     ),
+    (replace(THREE, unpromoted=("m3",)), "unpromoted", "recover member m3"),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
     (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),

@@ -2,7 +2,7 @@
 
     DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041,
                                       "source_revision": 41, "marks": ["57-61"], "earlier_marks": ["30-34"],
-                                      "rebuild": {...}, "is_control_plane_restarted": false}
+                                      "rebuild": {...}, "is_control_plane_restarted": false, "is_voter": false}
 
 The record is part of the data, so every machine sees it, and it lapses when the data is replaced. etcd ignores it.
 """
@@ -42,6 +42,8 @@ class SettledRecord:
     """The plan of that rebuild. None if it is damaged, and in the records of releases up to 0.6.0."""
     is_control_plane_restarted: bool = False
     """Whether Kubernetes was restarted on this host since that rebuild, or needs no restart."""
+    is_voter: bool = False
+    """Whether the member takes the place of a voter. If it is listed as a learner, it still needs its promotion."""
 
     def encode(self) -> bytes:
         rebuild = None if self.rebuild is None else encode_rebuild(self.rebuild)

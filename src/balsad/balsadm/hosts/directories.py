@@ -61,6 +61,11 @@ def sync_renames(machine: Machine, path: str) -> None:
     machine.run(_SCRIPT.call("sync_renames", path))
 
 
+def may_lose_renames(machine: Machine, path: str) -> bool:
+    """Whether `sync_renames` has no effect on the disk where a path is or would be."""
+    return bool(machine.run(_SCRIPT.call("may_lose_renames", path)))
+
+
 def persist(machine: Machine, path: str) -> None:
     """Flush a path to the host's disk."""
     machine.run(_SCRIPT.call("persist", path), timeout_s=DISK_WORK_S)

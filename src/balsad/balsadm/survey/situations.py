@@ -230,6 +230,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`recover member` for each, and the restart; `--gone MEMBER` if its host is lost",
         ),
         TableRule(
+            waiting_members.unpromoted_learners,
+            (Id.UNPROMOTED,),
+            "A repair has added a voter as a learner, and has not promoted it",
+            "`recover member`, which only promotes it",
+        ),
+        TableRule(
             unexamined.unexamined_minority,
             _UNEXAMINED,
             "The host of a failed member was not examined",

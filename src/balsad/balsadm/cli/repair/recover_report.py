@@ -37,7 +37,12 @@ from balsad.balsadm.survey.table.members import rejoin_action
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId, recover_with
 from balsad.balsadm.texts import Note, Texts
 
-_WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE)
+_WITHOUT_FINDING: Final = (
+    SituationId.UNPROMOTED,
+    SituationId.FORCED,
+    SituationId.FILES_DELETED,
+    SituationId.MORE_ELSEWHERE,
+)
 """No finding describes these situations, so the heading of the plan gives the reason for the repair."""
 
 

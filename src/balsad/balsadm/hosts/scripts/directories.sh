@@ -75,3 +75,14 @@ create_directories() {
 }
 
 print_mount_point() { cut -d ' ' -f 2 /proc/mounts | sed 's/[\]040/ /g' | grep -xF -- "$(readlink -f "$1")" || :; }
+
+# PATH. Prints `yes` if a power cut can undo a rename there despite `sync_renames`. Only ext2 to ext4 honour its flag;
+# btrfs accepts it without effect. Data in memory or in a container's own layer is not meant to outlive the machine.
+may_lose_renames() {
+    resolve_path "$1"
+    case $(stat -f -c %T "$nearest" 2> /dev/null) in
+        ext[234]*) command -v chattr > /dev/null || echo yes ;;
+        tmpfs | ramfs | overlay*) ;;
+        *) echo yes ;;
+    esac
+}

@@ -10,7 +10,7 @@ With --print, the steps end after the empty log: the operator runs a script that
 
 A member that the cluster does not list joins as a learner, and is promoted once it has the data: a voter that does
 not respond yet would take the quorum from a cluster of one. So does one that an interrupted rebuild has left as a
-learner. If that one runs, it is only promoted.
+learner, and a voter whose data must be synced first. A learner that already runs is only promoted.
 
 The runner in engine/ executes `steps()`, and repeats an interrupted one. A step that returns a plan replaces
 `self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag. The runner has two checks: the
@@ -290,7 +290,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _await_and_clean_up(self) -> None:
         """Wait until the new member has caught up, and clean up after the repair. The goal compares its keys."""
-        if self.plan.was_listed:  # otherwise PROMOTE has waited
+        if not self.plan.is_promoted:  # otherwise PROMOTE has waited
             self._await_data()
         # Defragment the member if replaying the log has filled its quota.
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)

@@ -35,7 +35,7 @@ class MemberPlan:
     old_peer_urls: tuple[str, ...] = ()
     """Where that ID is listed, if that is not `peer_urls`, because the member moves to another host."""
     is_learner: bool
-    """Whether it is added as a learner: it was one, or it was not listed."""
+    """Whether it is added as a learner: it was one, it was not listed, or its data must be synced before it votes."""
     host: MemberHost
     stamp: str
     """The unique name of the operation, and of the data that it moves aside."""
@@ -52,9 +52,9 @@ class MemberPlan:
     control_planes: ControlPlanes = field(default_factory=ControlPlanes)
     """Those of all members, if its own host has one."""
     is_awaited: bool = False
-    """Whether a rebuild has planned it as a voter. It is then promoted, even if it is listed as a learner."""
+    """Whether it was a voter, or a rebuild has planned it as one. It is then promoted, even as a listed learner."""
     record: str = ""
-    """The cluster's encoded `SettledRecord`, for a member that joins a rebuilt cluster."""
+    """The cluster's encoded `SettledRecord`, for a member that joins a rebuilt cluster or awaits its promotion."""
     new_id: int = 0
     """The ID of the new member; 0 until it is added. It is `old_id` for a learner that only needs its promotion."""
 

@@ -4,8 +4,12 @@ The command builds a `MemberPlanner` from the current member list, and calls `pl
 
     is listed                                        that ID is removed; the member joins again in its old role
     is not listed, as after `member remove`          nothing is removed; it joins at --peer-url as a learner
-    is not listed, but its host has the data of a    that ID is removed; it joins as a voter
-    nameless voter at --peer-url
+    is not listed, but its host has the data of a    that ID is removed; it ends as a voter
+    nameless member at --peer-url
+
+etcd does not sync the rename that adopts the leader's snapshot. Where the file system cannot be told to, a voter also
+joins as a learner, and is promoted once balsadm has synced its data. Elsewhere it joins as a voter, with which the
+cluster survives the loss of another member during the transfer.
 
 A member is *nameless* from `member add` until it has joined. An unlisted one is a placeholder with the ID NOT_LISTED.
 """
@@ -24,15 +28,18 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.cluster.zombies import find_zombies
+from balsad.balsadm.hosts.data_origin import SettledRecord, parse_record
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url, supervisor_of
+from balsad.balsadm.hosts.directories import may_lose_renames
 from balsad.balsadm.hosts.inspection import host_for_script, reinspect
 from balsad.balsadm.hosts.installed_program import next_release, require_not_newer
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
+from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.interface import FilesInUse
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
@@ -47,6 +54,7 @@ from balsad.balsadm.survey.member_search.member_hosts import inspect_member, ref
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.client.messages import Member
 
 
 class MemberPlanner:
@@ -85,15 +93,17 @@ class MemberPlanner:
         host = self._find_host(is_for_script=bool(script_dir))
         refuse_host_of_another(host, old, others)
         report_data_dir(self._output, host)
-        old_id = old.member.ID
+        replaced = old.member
         if not is_listed and not script_dir:
-            old_id = self._id_of_nameless_voter(host) or NOT_LISTED
+            replaced = self._nameless_entry(host) or replaced
+        old_id = replaced.ID
         plan = MemberPlan(
             member=old.name,
             old_id=old_id,
             old_peer_urls=() if set(old.member.peerURLs) & set(host.peer_urls) else tuple(old.member.peerURLs),
             # An additional voter would raise the quorum before it can vote, so it joins as a learner.
-            is_learner=old.member.isLearner or old_id == NOT_LISTED,
+            is_learner=replaced.isLearner or old_id == NOT_LISTED,
+            is_awaited=replaced.isLearner and not is_listed,
             host=host,
             stamp=journal.stamp,
             script_dir=script_dir,
@@ -104,7 +114,7 @@ class MemberPlanner:
             control_planes=ControlPlanes() if script_dir else self._find_control_planes(host, is_diagnosed),
         )
         if not script_dir:
-            plan = self._with_rebuild(plan)
+            plan = self._with_promotion(self._with_rebuild(plan))
             self._require_disk_space(plan)
             self._require_established_program(plan)
             self._require_acceptance_by_peers(host)
@@ -139,16 +149,35 @@ class MemberPlanner:
                     return problem.suggest(self._output.retry_with(f"--peer-url={known.peer_urls[0]}"))
         return problem
 
-    def _id_of_nameless_voter(self, host: MemberHost) -> int | None:
-        """Return the ID of a voter that is listed at the peer URL without a name, if the host has its data.
+    def _nameless_entry(self, host: MemberHost) -> Member | None:
+        """Return the member that is listed at the peer URL without a name, if the host has its data.
 
         The leader may remember its log, so it cannot start empty under that ID, and must be removed first.
         """
         for other in self.others:
-            is_nameless_voter = is_nameless_at(other, self._peer_url) and not other.member.isLearner
-            if is_nameless_voter and self._has_data_of(host, other.member.ID):
-                return other.member.ID
+            if is_nameless_at(other, self._peer_url) and self._has_data_of(host, other.member.ID):
+                return other.member
         return None
+
+    def _with_promotion(self, plan: MemberPlan) -> MemberPlan:
+        """Decide whether a voter joins as a learner. Its data then says so, from which any machine can promote it."""
+        if self.old.member.isLearner:
+            settled = read_records(plan.host).settled
+            if settled is not None and settled.is_voter and not plan.is_awaited:
+                plan = self._keeping_received_data(replace(plan, is_awaited=True))
+        elif not plan.is_learner and self._needs_sync_before_vote(plan.host):
+            plan = replace(plan, is_learner=True, is_awaited=True)
+        if not plan.is_promoted or not supervisor_of(plan.host).is_data_reachable_while_running:
+            return plan
+        record = parse_record(plan.record) or SettledRecord(revision=0)
+        return replace(plan, record=replace(record, is_voter=True).encode().decode())
+
+    def _needs_sync_before_vote(self, host: MemberHost) -> bool:
+        """Whether a power cut could undo the member's snapshot, and a learner can be added and synced instead."""
+        has_other_learner = any(other.member.isLearner for other in self.others)  # etcd allows only one
+        if has_other_learner or not supervisor_of(host).is_data_reachable_while_running:
+            return False
+        return may_lose_renames(machine_of(host), f"{host.data_dir}/member/snap")
 
     def _with_rebuild(self, plan: MemberPlan) -> MemberPlan:
         """For a member that joins a rebuilt cluster: add the hosts' record, and finish what the rebuild has begun."""
@@ -166,6 +195,10 @@ class MemberPlanner:
         # The leader may remember the log of a learner that has no name yet.
         nameless_ids = [other.member.ID for other in self.others if is_nameless_at(other, self._peer_url)]
         plan = replace(plan, is_awaited=True, old_id=plan.old_id or next(iter(nameless_ids), NOT_LISTED))
+        return self._keeping_received_data(plan)
+
+    def _keeping_received_data(self, plan: MemberPlan) -> MemberPlan:
+        """Only promote a learner that runs with its own data."""
         if plan.was_listed and supervisor_of(plan.host).pid() and self._has_data_of(plan.host, plan.old_id):
             return replace(plan, new_id=plan.old_id, was_healthy=True)  # it is receiving the data, or has it
         return plan

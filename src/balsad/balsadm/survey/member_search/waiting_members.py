@@ -103,9 +103,21 @@ def with_waiting_members(
     if record is not None:
         facts = _with_unfinished(sources, facts, record, listed, local, depth)
     facts = _with_local_server(sources, facts, local)
+    if depth.is_thorough and facts.repair is None:
+        facts = replace(facts, unpromoted=_unpromoted_learners(session, facts, visited))
     if facts.state is not None and facts.waiting_names:
         facts = replace(facts, state=LOWERED_STATES.get(facts.state, facts.state))
     return facts
+
+
+def _unpromoted_learners(session: ClusterSession, facts: Facts, visited: Mapping[str, Installation]) -> tuple[str, ...]:
+    names = []
+    for member in facts.members:
+        if member.is_learner and member.is_alive and member.has_name and member.name not in facts.waiting_names:
+            settled = read_server(session, _known(member), visited.get(member.name)).records.settled
+            if settled is not None and settled.is_voter:
+                names.append(member.name)
+    return tuple(names)
 
 
 def _known(member: MemberFacts) -> KnownMember:

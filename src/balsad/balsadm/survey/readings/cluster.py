@@ -303,6 +303,8 @@ class Facts:
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
     unfinished_rebuild: UnfinishedRebuild | None = None
+    unpromoted: tuple[str, ...] = ()
+    """The learners that have replaced a voter, and whose repair has ended before their promotion."""
     has_rebuild_record: bool = False
     """Whether a host has shown which members the rebuild that has made this cluster had planned."""
     retired_here: RetiredServer | None = None

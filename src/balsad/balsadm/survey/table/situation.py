@@ -69,6 +69,7 @@ class SituationId(StrEnum):
     ABSENT = "absent"
     BLANK = "blank"
     UNFINISHED_REBUILD = "unfinished-rebuild"
+    UNPROMOTED = "unpromoted"
     UNJOINED = "unjoined"
     UNSTARTED = "unstarted"
     ZOMBIE = "zombie"

@@ -22,7 +22,15 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.survey.readings.rebuild import RetiredBecause, WaitingHost, WaitingMember
 from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost, RestartControlPlanes
 from balsad.balsadm.survey.table.case import Case
-from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId, offered, recover_with
+from balsad.balsadm.survey.table.situation import (
+    RECOVER,
+    Question,
+    Situation,
+    SituationId,
+    offered,
+    recover_with,
+    repaired_by,
+)
 
 _ORDER: Final = (WaitingHost.READY, WaitingHost.NOT_VISITED, WaitingHost.UNCONFIRMED, WaitingHost.LOST)
 
@@ -54,6 +62,12 @@ def _for_member(situation: Situation, member: WaitingMember) -> Situation:
         return replace(offer, otherwise=balsadm("member remove", member.name))
     command = recover_with("--gone", member.name)
     return Situation(situation.id, (member.name,), command, question=Question.LOST, facts={"variant": "lost"})
+
+
+def unpromoted_learners(case: Case) -> Iterator[Situation]:
+    """Finish the replacement of a voter that has joined as a learner."""
+    for name in case.facts.unpromoted:
+        yield repaired_by(RecoverMember(name), SituationId.UNPROMOTED, name)
 
 
 def retired_for_unknown_reason(case: Case) -> Iterator[Situation]:

@@ -237,6 +237,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.unfinished-rebuild": "{name} serves requests, but its rebuild has not finished.",
     "recover.overtaken": "Another operation has run since this one was interrupted, so it cannot be resumed.",
     "situation.unfinished-rebuild": "¶Finish the rebuild:",
+    "situation.unpromoted": "The repair of {members} was interrupted: it is still a learner, which has no vote. ¶Finish the repair:",
     "situation.unfinished-rebuild.unconfirmed": "The host of {members} has no readable record that it waits. ¶If it should be a member:",
     "otherwise.unfinished-rebuild.unconfirmed": "If it is not needed: {command}",
     "situation.unfinished-rebuild.lost": "The host of {members} is unreachable or has no etcd. If it can come back, start it, and run `recover` again. ¶If it is lost for good; with --address {members}=ADDRESS, another host takes its place:",

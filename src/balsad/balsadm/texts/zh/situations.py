@@ -237,6 +237,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.unfinished-rebuild": "{name} 可以处理请求，但其重建尚未完成。",
     "recover.overtaken": "该操作中断后已有其他操作执行过，因此无法继续。",
     "situation.unfinished-rebuild": "¶请完成重建：",
+    "situation.unpromoted": "{members} 的修复被中断：它仍是没有投票权的 learner。¶请完成修复：",
     "situation.unfinished-rebuild.unconfirmed": "{members} 的主机上没有可读的记录表明它在等待加入。¶如果它应当是成员：",
     "otherwise.unfinished-rebuild.unconfirmed": "如果不再需要它：{command}",
     "situation.unfinished-rebuild.lost": "{members} 的主机无法访问或没有 etcd。如果它能够恢复，请启动它，再次运行 `recover`。¶如果它已永久丢失（加上 --address {members}=ADDRESS 可由另一台主机接替）：",

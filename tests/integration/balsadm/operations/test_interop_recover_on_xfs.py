@@ -1,0 +1,58 @@
+"""On a file system whose renames cannot be made synchronous, a replaced member votes only once its data is synced."""
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.clients.recover_load import keys_of
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.variants import soak
+from tests.kit.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+PROMOTE_STEP = 5
+
+
+@pytest.fixture
+def xfs(tmp_path):
+    if not shutil.which("mkfs.xfs"):
+        pytest.skip("mkfs.xfs is not installed")
+    image, directory = tmp_path / "image", tmp_path / "xfs"
+    directory.mkdir()
+    with image.open("wb") as file:
+        file.truncate(4 << 30)
+    subprocess.run(["mkfs.xfs", "-q", image], check=True)
+    mounted = subprocess.run(["mount", "-o", "loop", image, directory], capture_output=True, text=True)
+    if mounted.returncode:
+        pytest.skip(f"power cuts need loop devices: {mounted.stderr.strip()}")
+    yield directory
+    subprocess.run(["umount", "--lazy", directory], check=True)
+    image.unlink()
+
+
+def learners(cluster):
+    members = balsadm("status", "--command-timeout=60s", "-w", "json").json["result"]["members"]
+    return [member["name"] for member in members if member["role"] == "learner"]
+
+
+@pytest.mark.parametrize("kind", ["3.5", *soak("balsad", "3.7")])
+def test_the_member_joins_as_a_learner_and_a_machine_without_the_journal_promotes_it(kind, xfs, monkeypatch):
+    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0,lock_ttl_s=6")
+    with operated(xfs, kind, monkeypatch) as cluster:
+        for number in range(20):
+            cluster.put(f"load/{number}", "kept")
+        cluster[1].kill()
+        shutil.rmtree(cluster[1].data_dir / "member")
+        program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(PROMOTE_STEP), "before"]
+        killed = subprocess.run([*program, "recover", "member", "m2", "--yes"], capture_output=True, text=True)
+        assert killed.returncode == -9, killed.stdout + killed.stderr
+        wait_until(lambda: learners(cluster) == ["m2"])
+
+        monkeypatch.setenv("BALSAD_STATE_DIR", str(xfs / "other-state"))
+        done = balsadm("recover", "--yes")
+
+        assert done.code == 0, done
+        assert (learners(cluster), len(keys_of(cluster)), len(cluster.hashes())) == ([], 20, 1)
