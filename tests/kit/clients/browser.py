@@ -143,6 +143,34 @@ class Browser:
             raise PageError(f"{url}: {result['errorText']}")
         self._wait_for_page()
 
+    def go(self, steps: int) -> None:
+        """Press the browser's Back (-1) or Forward (1) button, and wait for that page."""
+        history = self.call("Page.getNavigationHistory")
+        entry = history["entries"][history["currentIndex"] + steps]
+        self.run("window.isLeft = true")
+        self.call("Page.navigateToHistoryEntry", entryId=entry["id"])
+        # A page from the back/forward cache reports no load, and still has its mark.
+        self.until(f"(!window.isLeft || location.href === {json.dumps(entry['url'])}) && {IS_FINAL}")
+
+    def reload(self) -> None:
+        self.events.clear()
+        self.call("Page.reload")
+        self._wait_for_page()
+
+    def fill(self, selector: str, text: str) -> None:
+        """Replace the text of a field by typing."""
+        self.click(selector, loads=False)
+        self.run(f"document.querySelector({json.dumps(selector)}).select()")
+        self.type(text)
+
+    def value(self, selector: str) -> str | None:
+        value: str | None = self.run(f"document.querySelector({json.dumps(selector)})?.value")
+        return value
+
+    def shows(self, text: str, selector: str = "main") -> None:
+        """Wait until an element has this text."""
+        self.until(f"document.querySelector({json.dumps(selector)})?.innerText.includes({json.dumps(text)})")
+
     def run(self, script: str) -> Any:
         """Evaluate a JavaScript expression, also on pages that forbid scripts."""
         result = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final
 
@@ -32,8 +33,16 @@ def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page
 
 
 def common_start(keys: Sequence[bytes]) -> bytes:
-    """The longest prefix that all of these keys have."""
+    """The longest prefix that all of these keys have. It does not end inside a UTF-8 character in which they differ."""
     first, last = min(keys), max(keys)
+    if last.startswith(first):
+        return first
+    shared, decoder = _common_bytes(first, last), codecs.getincrementaldecoder("utf-8")("ignore")
+    decoder.decode(shared[-3:])
+    return shared.removesuffix(decoder.getstate()[0])
+
+
+def _common_bytes(first: bytes, last: bytes) -> bytes:
     for index, (first_byte, last_byte) in enumerate(zip(first, last, strict=False)):
         if first_byte != last_byte:
             return first[:index]
@@ -135,7 +144,7 @@ class PrefixScan:
                 self._start = page.kvs[-1].key + b"\0"
                 self._limit = next_page_keys(self._limit, page.kvs, self._page_keys_max, self._page_bytes)
                 if page.count > COUNTED_KEYS_MAX:
-                    self._divide(common_start([page.kvs[0].key, page.kvs[-1].key]))
+                    self._divide(_common_bytes(page.kvs[0].key, page.kvs[-1].key))
             if page.kvs:
                 return page.kvs
         return ()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
@@ -32,6 +33,8 @@ _RANGE: Final = "/etcdserverpb.KV/Range"
 _ALARM: Final = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)")
 _NO_LEADER: Final = "etcdserver: no leader"
 LEARNER_REFUSAL: Final = "etcdserver: rpc not supported for learner"
+probed_key: Final = ContextVar[bytes]("probed_key")
+"""Replaces PROBE_KEY in a task's probes. A denied read also proves a quorum, but it appears in the audit log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,10 @@ class Probed:
     """Why there is no status."""
     is_broken: bool = False
     """Whether a connection broke, as it does while a member shuts down."""
+
+
+def _key() -> bytes:
+    return probed_key.get(PROBE_KEY.encode())
 
 
 async def probe_member(client: Client, member: Member, cluster_id: int, timeout_s: float) -> Probed:
@@ -114,7 +121,7 @@ async def _rejects_own_token(client: Client, timeout_s: float) -> bool:
     """Log in at one member, and use that token there."""
     try:
         await client.connect()
-        await client.kv.get(PROBE_KEY, count_only=True, timeout=timeout_s)
+        await client.kv.get(_key(), count_only=True, timeout=timeout_s)
     except RequestError as error:
         return "invalid auth token" in f"{error.text} {error}"
     return False
@@ -133,7 +140,7 @@ def _with_status(probe: Probe, status: StatusResponse, occupant: Occupant) -> Pr
 async def read_linearizably(client: Client, timeout_s: float) -> Read:
     """Count one key. A member without a leader says so at once, even to a client that cannot log in."""
     deadline = client.loop.time() + timeout_s
-    request = RangeRequest(key=PROBE_KEY.encode(), count_only=True)
+    request = RangeRequest(key=_key(), count_only=True)
     while True:
         try:
             await client.channel.unary(_RANGE, request, RangeResponse, deadline=deadline, require_leader=True)
@@ -180,7 +187,7 @@ async def _replace_foreign_token(client: Client, timeout_s: float) -> None:
 
     etcd holds a request until it has applied the log index in its token. A member with another history may never do so.
     """
-    channel, request = client.channel, RangeRequest(key=PROBE_KEY.encode(), count_only=True, serializable=True)
+    channel, request = client.channel, RangeRequest(key=_key(), count_only=True, serializable=True)
     deadline = channel.deadline(min(timeout_s, _TOKEN_S))
     try:
         await channel.unary(_RANGE, request, RangeResponse, deadline=deadline, require_leader=True)

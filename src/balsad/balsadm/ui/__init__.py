@@ -2,6 +2,7 @@
 
     site.py         request handling: authentication, routing and error pages
     access.py       host names, origins, the one-time token, cookies
+    shared_login.py logins from other machines, and their check before each page
     visitor.py      a client with the visitor's permissions, and the state of their session
     visit.py        the context of a page, and `DataSource`: data that only `balsadm` has
     data_source.py  that data: findings, backups, stored changes, and earlier states (past_states.py)

@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
+from balsad.balsadm.ui.failures import as_problem
+
 T = TypeVar("T")
 WAIT_S: Final = 1.5
 """How long a page waits for a new result."""
@@ -28,7 +30,7 @@ class BackgroundResult(Generic[T]):
         self._started_at = self._finished_at = self._duration_s = 0.0
 
     async def get(self, *, prefers_fresh: bool = False) -> T | None:
-        """Return the latest result, or raise its error. None if there is no recent one yet.
+        """Return the latest result, or raise its error as a Problem. None if there is no recent one yet.
 
         With `prefers_fresh`, a cheap result expires sooner, and the caller waits a moment for its successor.
         """
@@ -40,11 +42,17 @@ class BackgroundResult(Generic[T]):
             self._finished = None
         if self._running is None and (self._finished is None or age_s > reuse_s):
             self._started_at = time.monotonic()
-            self._running = asyncio.ensure_future(asyncio.to_thread(self._compute))
+            self._running = asyncio.ensure_future(asyncio.to_thread(self._run))
             self._running.add_done_callback(self._on_done)
         if self._running is not None and (prefers_fresh or self._finished is None):
             await asyncio.wait([self._running], timeout=max(0.0, self._started_at + WAIT_S - time.monotonic()))
         return None if self._finished is None else self._finished.result()
+
+    def _run(self) -> T:
+        try:
+            return self._compute()
+        except Exception as error:
+            raise as_problem(error) from None
 
     def _on_done(self, future: asyncio.Future[T]) -> None:
         self._running, self._finished, self._finished_at = None, future, time.monotonic()

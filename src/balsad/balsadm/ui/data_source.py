@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeVar
@@ -50,7 +51,8 @@ class ClusterDataSource:
         self._past_states = PastStates(context, client)
         self._findings = BackgroundResult(self._run_checks, FINDINGS_REUSE_S)
         self._checked_cluster_state = ""
-        """The `cluster_state` for which `_findings` was created. Another one discards the cached findings."""
+        """The `cluster_state` for which `_findings` was created. Another one starts new checks."""
+        self._last_results: CheckResults | None = None
         self._backups = BackgroundResult(self._list_backups, BACKUPS_REUSE_S)
         self._requests_by_prefix: dict[bytes, BackgroundResult[SearchResult[WriteRequest]]] = {}
         """Only for the prefix that was viewed last."""
@@ -71,10 +73,15 @@ class ClusterDataSource:
         if cluster_state and cluster_state != self._checked_cluster_state:
             self._findings = BackgroundResult(self._run_checks, FINDINGS_REUSE_S)
             self._checked_cluster_state = cluster_state
-        results = await self._findings.get(prefers_fresh=True)
-        if results is not None:
-            is_repairing = any(finding["id"] == "repair-runs" for finding in (*results.findings, *results.symptoms))
-            self._findings.reuse_s_max = REPAIR_FINDINGS_REUSE_S if is_repairing else FINDINGS_REUSE_S
+        try:
+            results = await self._findings.get(prefers_fresh=True)
+        except Problem as problem:
+            return replace(self._last_results or CheckResults(()), is_old=True, error=problem)
+        if results is None:
+            return None if self._last_results is None else replace(self._last_results, is_old=True)
+        self._last_results = results
+        is_repairing = any(finding["id"] == "repair-runs" for finding in (*results.findings, *results.symptoms))
+        self._findings.reuse_s_max = REPAIR_FINDINGS_REUSE_S if is_repairing else FINDINGS_REUSE_S
         return results
 
     def _run_checks(self) -> CheckResults:

@@ -7,10 +7,10 @@ from typing import Final
 
 from balsad.balsadm.k8s.stored import How, find_stored
 from balsad.balsadm.ui.layout import key_head, notice
-from balsad.balsadm.ui.markup import Child, Markup, hidden, join, plain, tag
+from balsad.balsadm.ui.markup import Child, Markup, join, link, plain, tag
 from balsad.balsadm.ui.values import difference
 from balsad.balsadm.ui.visit import Page, Visit
-from balsad.client.messages import KeyValue
+from balsad.balsadm.ui.visitor import Draft
 
 SIZE_MAX: Final = 256 << 10
 _CONTROL_CHARACTER: Final = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
@@ -44,45 +44,48 @@ def restore_line_ends(typed: bytes, original: bytes) -> bytes:
     return b"".join(line + (ends_by_text.get(line) or [usual_end]).pop() for line in lines) + last
 
 
-def editor_page(visit: Visit, kv: KeyValue) -> Page:
+def editor_url(visit: Visit) -> str:
+    """The URL of the editor that a request for `/edit` belongs to."""
+    query = visit.query
+    return link("/edit", key=query.data("key"), revision=query.number("revision"), draft=query.text("draft"))
+
+
+def editor_page(visit: Visit, url: str, draft: Draft, failure: Child = None) -> Page:
+    """The form with a draft's text. `failure` says why that was not previewed or written."""
     texts = visit.texts
-    return Page(
-        texts("ui.edit"), join(key_head(visit, kv.key), _form(visit, kv, kv.value), notice(texts("ui.edit.how")))
+    form = tag(
+        "form",
+        _text_area(visit, draft.text, is_read_only=False),
+        tag("button", texts("ui.edit.next"), class_="strong"),
+        method="post",
+        action=url,
+        class_="edit",
     )
-
-
-def conflict_page(visit: Visit, key: bytes, typed: bytes, current: KeyValue | None) -> Page:
-    """The typed text again, after another client has changed or deleted the key."""
-    texts = visit.texts
-    if current is None or not is_editable(current.value):
-        return failure_page(visit, key, typed, notice(texts("ui.edit.gone", key=plain(key)), "warn"))
+    if draft.other_value is None:
+        return Page(texts("ui.edit"), join(key_head(visit, draft.key), failure, form, notice(texts("ui.edit.how"))))
     body = join(
-        key_head(visit, key),
-        notice(texts("ui.edit.conflict", key=plain(key)), "warn"),
-        _form(visit, current, typed),
+        key_head(visit, draft.key),
+        failure,
+        notice(texts("ui.edit.conflict", key=plain(draft.key)), "warn"),
+        form,
         tag("h2", texts("ui.edit.against-current")),
-        difference(texts, current.value, typed),
+        difference(texts, draft.other_value, draft.text),
     )
     return Page(texts("ui.nothing-written"), body, status=409)
 
 
-def failure_page(visit: Visit, key: bytes, typed: bytes, reason: Child) -> Page:
-    """The reason why a value was not written, and the typed text, so that it can be copied."""
-    text = tag("div", _text_area(visit, typed, is_read_only=True), class_="edit")
-    return Page(visit.texts("ui.failed"), join(key_head(visit, key), reason, text), status=409)
+def interrupted_editor(visit: Visit, failure: Child) -> Page | None:
+    """The editor of a request for `/edit` that has failed; None if it has no text that could be lost."""
+    url, key, revision = editor_url(visit), visit.query.data("key"), visit.query.number("revision")
+    draft = Draft(key, revision, visit.form.raw("value")) if visit.is_post else visit.visitor.drafts.get(url)
+    return editor_page(visit, url, draft, failure) if draft and visit.may_change else None
 
 
-def _form(visit: Visit, kv: KeyValue, value: bytes) -> Markup:
-    return tag(
-        "form",
-        hidden("key", kv.key),
-        hidden("revision", kv.mod_revision),
-        _text_area(visit, value, is_read_only=False),
-        tag("button", visit.texts("ui.edit.next"), class_="strong"),
-        method="post",
-        action="/edit",
-        class_="edit",
-    )
+def gone_page(visit: Visit, draft: Draft) -> Page:
+    """The typed text, so that it can be copied, after another client has deleted the key or made it binary."""
+    reason = notice(visit.texts("ui.edit.gone", key=plain(draft.key)), "warn")
+    text = tag("div", _text_area(visit, draft.text, is_read_only=True), class_="edit")
+    return Page(visit.texts("ui.nothing-written"), join(key_head(visit, draft.key), reason, text), status=409)
 
 
 def _text_area(visit: Visit, value: bytes, *, is_read_only: bool) -> Markup:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsad.balsadm.ui.layout import finding_items, findings, notice, sub, titled
-from balsad.balsadm.ui.markup import join, tag
+from balsad.balsadm.ui.markup import Child, join, tag
 from balsad.balsadm.ui.visit import LOADING_REFRESH_S, Page, Visit
 
 REFRESH_S: Final = 5
@@ -19,7 +19,10 @@ async def page(visit: Visit) -> Page:
     if checked is None:
         return titled(title, notice(texts("ui.findings.loading")), refresh_s=LOADING_REFRESH_S)
     actions = checked.guard_actions(texts)
-    if checked.findings:
+    summary: Child
+    if checked.is_old:
+        summary = None
+    elif checked.findings:
         summary = sub(texts("ui.findings.count", count=len(finding_items(texts, checked))))
     elif checked.failure is not None:
         summary = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
@@ -32,6 +35,6 @@ async def page(visit: Visit) -> Page:
         summary,
         findings(texts, checked),
         join(tag("h2", texts("guard.did")), tag("ul", [tag("li", line) for line in actions])) if actions else None,
-        refresh_s=REFRESH_S,
+        refresh_s=LOADING_REFRESH_S if checked.is_pending else REFRESH_S,
         read_at=checked.checked_at,
     )

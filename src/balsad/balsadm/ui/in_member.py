@@ -99,8 +99,10 @@ class LogIn:
 
     async def is_valid(self, visitor: Visitor) -> bool:
         """Whether a session may continue. The audit log is read directly, so no request to etcd would check this."""
-        if not visitor.user:
-            return not self._auth.enabled
+        if not (visitor.user and self._auth.enabled):
+            # A change of that switch ends the session, and the next login decides who has access.
+            return not visitor.user and not self._auth.enabled
+        visitor.note_auth_revision(self._auth.revision)
         password_hash = self._password_hash(visitor.user)
         return bool(password_hash) and password_hash == self._password_hashes.get(visitor)
 

@@ -13,11 +13,14 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.state import is_prefix
+from balsad.balsadm.ui.failures import failure_notice, retried
 from balsad.balsadm.ui.layout import crumbs, grouped, notice, past, prefix_field, sub, table, time_field
 from balsad.balsadm.ui.listing import Entry, Listing
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, tag
 from balsad.balsadm.ui.pager import Pager
 from balsad.balsadm.ui.permitted import permitted
+from balsad.balsadm.ui.readable_keys import ALL_KEYS, KeyRange, parts_below
 from balsad.balsadm.ui.unconfirmed import unconfirmed_page
 from balsad.balsadm.ui.visit import LOADING_REFRESH_S, OpenedState, Page, Visit
 from balsad.base.go.sizes import humanize_bytes
@@ -38,32 +41,42 @@ SIZED_BYTES_MAX: Final = 2 << 20
 
 async def page(visit: Visit) -> Page:
     prefix, when = visit.query.data("prefix"), visit.query.text("at")
+    readable = await visit.visitor.readable.ranges()
+    about = next((part.start for part in (*parts_below(prefix, readable), *readable)), prefix)
     try:
-        if when in ("", "now"):
-            return await _browse(visit, prefix, None)
-        opened, refused = await visit.open(when, prefix)
-        if refused:
-            return await _framed(visit, prefix, when, None, refused=refused)
-        return await _browse(visit, prefix, opened)
+        try:
+            if when in ("", "now"):
+                return await _browse(visit, prefix, None, readable)
+            opened, refused = await visit.open(when, prefix if readable is ALL_KEYS else about)
+            if refused:
+                return await _framed(visit, prefix, when, None, refused=refused)
+            return await _browse(visit, prefix, opened, readable)
+        except RequestError as error:
+            return await unconfirmed_page(visit, error, about, lambda opened: _browse(visit, prefix, opened, readable))
     except PermissionDeniedError as error:
         return await _framed(visit, prefix, when, await permitted(visit, error, "/keys"))
-    except RequestError as error:
-        return await unconfirmed_page(visit, error, prefix, lambda opened: _browse(visit, prefix, opened))
+    except RequestError as error:  # The form still leads to a backup.
+        return retried(await _framed(visit, prefix, when, failure_notice(error, visit.texts, visit.visitor)))
 
 
-async def _browse(visit: Visit, prefix: bytes, opened: OpenedState | None) -> Page:
+async def _browse(visit: Visit, prefix: bytes, opened: OpenedState | None, readable: Sequence[KeyRange]) -> Page:
     """Render a level of the tree, or the results of a search. `opened` is None for the present."""
     state = opened.state if opened else None
     since = visit.query.number("since")
     wanted = visit.query.data("find")
-    listing = await visit.visitor.listings.get(b"" if wanted else prefix, state, since)
+    if not wanted and not is_prefix(prefix) and not parts_below(prefix, readable):
+        wanted = prefix  # No readable key can begin with it.
+    listing = await visit.visitor.listings.get(b"" if wanted else prefix, state, since, readable)
     if prefix and not wanted and listing.covers(prefix) and not listing.count(prefix):
         wanted = prefix  # No key begins with it, so search for it anywhere in the names.
-        listing = await visit.visitor.listings.get(b"", state, since)
+        listing = await visit.visitor.listings.get(b"", state, since, readable)
     body = await (_search(visit, listing, wanted, opened) if wanted else _level(visit, listing, prefix, opened))
+    listed = b"" if wanted else prefix
+    if isinstance(listing.state, LiveState) and parts_below(listed, readable) != [KeyRange.below(listed)]:
+        body = join(body, sub(visit.texts("ui.keys.only-permitted", user=visit.visitor.etcd_user)))
     when = opened.when if opened else ""
     refresh_s = REFRESH_S if not when and listing.total <= REFRESHED_KEYS_MAX else 0
-    if not listing.covers(b"" if wanted else prefix):
+    if not listing.covers(listed):
         refresh_s = LOADING_REFRESH_S
     page = await _framed(visit, wanted or prefix, when, body, opened=opened, refresh_s=refresh_s)
     page.read_at = datetime.fromtimestamp(listing.started_at, UTC)

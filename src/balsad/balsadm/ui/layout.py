@@ -79,6 +79,11 @@ def titled(title: str, *body: Child, refresh_s: int = 0, status: int = 200, read
     return Page(title, join(tag("h1", title), *body), refresh_s=refresh_s, status=status, read_at=read_at)
 
 
+def redirect(url: str) -> Page:
+    """Send the browser to another page. Its history then has only that page, which it can load again."""
+    return Page("", Markup(""), status=303, headers={"Location": url}, data=b"")
+
+
 def key_head(visit: Visit, key: bytes, when: str = "") -> Markup:
     """The name of a key, below the directories above it."""
     return join(crumbs(visit, key[: key.rfind(b"/") + 1], when), tag("h1", key_text(key), class_="key-name"))
@@ -226,7 +231,8 @@ def findings(texts: Texts, checked: CheckResults, shown: int | None = None) -> C
     """
     listed = finding_items(texts, checked)[:shown]
     return join(
-        tag("ul", listed, class_="findings") if listed else None,
+        _age_of_findings(texts, checked),
+        tag("ul", listed, class_="findings outdated" if checked.is_old else "findings") if listed else None,
         [
             sub(texts("doctor.unread", source=texts(f"source.{source}"), about=about, reason=why))
             for source, about, why in checked.unread
@@ -234,6 +240,17 @@ def findings(texts: Texts, checked: CheckResults, shown: int | None = None) -> C
         if shown is None
         else None,
     )
+
+
+def _age_of_findings(texts: Texts, checked: CheckResults) -> Child:
+    sentences = []
+    if checked.error is not None:
+        sentences.append(
+            texts("ui.findings.failed", reason=texts(f"problem.{checked.error.id}", **checked.error.facts))
+        )
+    if checked.is_old and checked.checked_at is not None:
+        sentences.append(texts("ui.findings.old", time=clock(checked.checked_at)))
+    return notice(texts.join(sentences), "warn" if checked.error else "") if sentences else None
 
 
 # ---- numbers and times

@@ -23,7 +23,9 @@ from typing import Final
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State
+from balsad.balsadm.ui.readable_keys import ALL_KEYS, KeyRange, parts_below
 from balsad.client import Client, prefix_end
+from balsad.errors import PermissionDeniedError
 
 IDLE_S: Final = 60.0
 """How long a list is cached after its last use."""
@@ -110,27 +112,27 @@ class Listing:
             not self.is_complete or time.time() - self.started_at < self.took_s * (1 + AGE_FACTOR)
         )
 
-    async def read(self, client: Client, rate: ReadRate) -> None:
-        """Fill the list, and record how long that took."""
-        await self._read(client, rate)
-        self.took_s = time.time() - self.started_at
-
-    async def _read(self, client: Client, rate: ReadRate) -> None:
-        """Read the keys: those of a file at once, those of the cluster in requests of growing size."""
-        if not isinstance(self.state, LiveState):
+    async def read(self, client: Client, rate: ReadRate, parts: Sequence[KeyRange]) -> None:
+        """Fill the list, and record how long that took. Of a cluster, only these parts of the prefix are read."""
+        if isinstance(self.state, LiveState):
+            for part in parts:
+                await self._read_range(client, rate, part)
+        else:
             revisions = await self.state.keys(self.prefix)
             self.keys, self.revisions = list(revisions), array("q", revisions.values())
             self.total = len(self.keys)
-            return
-        # In etcd's API, the range from "\0" to "\0" means all keys.
-        start, end = (self.prefix, prefix_end(self.prefix)) if self.prefix else (b"\0", b"\0")
+        self.took_s = time.time() - self.started_at
+
+    async def _read_range(self, client: Client, rate: ReadRate, part: KeyRange) -> None:
+        """Read the cluster's keys in requests of growing size."""
+        start, end = part.start, part.end
         size = min(FIRST_KEYS, rate.page_keys)
         while True:
             started = time.monotonic()
             page = await client.kv.get(
                 start, end, limit=size, revision=self.state.revision, keys_only=True, timeout=CALL_S
             )
-            self.total = self.total or page.count
+            self.total = len(self.keys) + page.count
             self.keys += [kv.key for kv in page.kvs]
             self.revisions.extend([kv.mod_revision for kv in page.kvs])
             if not page.more:
@@ -162,9 +164,9 @@ class Listing:
 
     def search(self, word: bytes, start: int, end: int) -> Matches:
         """The keys whose names contain a word, ignoring case."""
-        wanted = word.lower()
+        wanted = _folded(word)
         keys, revisions = self.keys, self.revisions  # they may still grow
-        indexes = [at for at in range(len(revisions)) if wanted in keys[at].lower()]
+        indexes = [at for at in range(len(revisions)) if wanted in _folded(keys[at])]
         return Matches([Entry(keys[at], 0, revisions[at]) for at in indexes[start:end]], len(indexes))
 
     def count(self, prefix: bytes) -> int:
@@ -204,6 +206,13 @@ class Listing:
         return self.keys[at]
 
 
+def _folded(name: bytes) -> bytes:
+    """A name without differences of case."""
+    if name.isascii():
+        return name.lower()
+    return name.decode(errors="surrogateescape").casefold().encode(errors="surrogateescape")
+
+
 async def present(client: Client, about: bytes, revision: int = 0) -> LiveState:
     """The cluster's present state, with a short timeout, because a user is waiting. Raises RequestError, Problem."""
     await client.kv.get(about or b"\0", count_only=True, timeout=RESPONSE_S)
@@ -218,10 +227,12 @@ class Listings:
         self._rate = rate
         self._lists: list[Listing] = []
 
-    async def get(self, prefix: bytes, state: State | None, since: float = 0) -> Listing:
+    async def get(
+        self, prefix: bytes, state: State | None, since: float = 0, readable: Sequence[KeyRange] = ALL_KEYS
+    ) -> Listing:
         """A list that covers the prefix, for a state. None means the present; the list is then started after `since`.
 
-        It may still be loading.
+        It has only the `readable` keys, and may still be loading.
         Raises RequestError, Problem.
         """
         self._evict_idle()
@@ -230,7 +241,7 @@ class Listings:
         if listing is None:
             # A list of the same prefix may still be loading.
             same = (listing for listing in fitting if listing.prefix == prefix)
-            listing = next(same, None) or await self._begin(prefix, state)
+            listing = next(same, None) or await self._begin(prefix, state, readable)
         listing.used = time.monotonic()
         assert listing.reading is not None
         for _ in range(ATTEMPTS):
@@ -239,7 +250,7 @@ class Listings:
             if listing.keys or listing.is_complete:
                 break
         if listing.reading.cancelled():  # the cache was cleared meanwhile
-            return await self.get(prefix, state, since)
+            return await self.get(prefix, state, since, readable)
         if listing.reading.done() and listing.reading.exception() is not None:
             self._lists = [other for other in self._lists if other is not listing]
             listing.reading.result()  # raises that error
@@ -252,10 +263,13 @@ class Listings:
                 listing.reading.cancel()
         self._lists.clear()
 
-    async def _begin(self, prefix: bytes, state: State | None) -> Listing:
+    async def _begin(self, prefix: bytes, state: State | None, readable: Sequence[KeyRange]) -> Listing:
         """Start to read a new list, and cache it. If the cache is full, the oldest list is dropped."""
-        listing = Listing(prefix, state or await present(self._client, prefix), is_present=state is None)
-        listing.reading = asyncio.ensure_future(listing.read(self._client, self._rate))
+        parts = parts_below(prefix, readable)
+        if not parts and not isinstance(state, FileState):
+            raise PermissionDeniedError
+        listing = Listing(prefix, state or await present(self._client, parts[0].start), is_present=state is None)
+        listing.reading = asyncio.ensure_future(listing.read(self._client, self._rate, parts))
         self._lists = [*self._lists[1 - LISTS_MAX :], listing]
         asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)
         return listing

@@ -15,6 +15,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import NoResponse, Problem, Unreachable
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
+from balsad.balsadm.cluster.probing import probed_key
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.texts import Texts
@@ -43,6 +44,8 @@ KINDS: Final[Mapping[str, str]] = {
 
 async def page(visit: Visit) -> Page:
     texts = visit.texts
+    if readable := await visit.visitor.readable.ranges():
+        probed_key.set(readable[0].start)
     try:
         members = sorted(await probe_cluster(visit.client, CALL_S), key=lambda member: member.name)
     except RequestError as error:
@@ -51,9 +54,10 @@ async def page(visit: Visit) -> Page:
     if visit.source is not None:
         await visit.source.refine_health(members)
     status = cluster_status(members)
-    # `checked` has the doctor's findings. It is None in a member's own pages, and while the checks are still running.
+    # `checked` has the doctor's findings. It is None in a member's own pages, and until the first checks have ended.
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
-    if checked is not None and any(finding["id"] in _LACKS_MEMBERS for finding in checked.findings):
+    current = None if checked is None or checked.is_old else checked
+    if current is not None and any(finding["id"] in _LACKS_MEMBERS for finding in current.findings):
         status = replace(status, state=LOWERED_STATES.get(ClusterState(status.state), status.state))
     facts = {"alive": status.alive, "count": status.count, "may_fail": status.may_fail, "leader": status.leader}
     body = join(
@@ -61,9 +65,9 @@ async def page(visit: Visit) -> Page:
         sub(texts(f"ui.state-more.{status.state}", **facts)),
         _findings(visit, checked),
         tag("div", await _cards(visit, members, checked, has_leader=bool(status.leader)), class_="cards"),
-        _members(visit, members, checked),
+        _members(visit, members, current),
     )
-    is_complete = visit.source is None or checked is not None
+    is_complete = visit.source is None or (checked is not None and not checked.is_pending)
     return Page(texts("ui.tab.overview"), body, refresh_s=REFRESH_S if is_complete else LOADING_REFRESH_S)
 
 
@@ -75,7 +79,9 @@ async def _outage_page(visit: Visit, error: RequestError) -> Page:
         raise error
     checked = None if visit.source is None else await visit.source.findings("silent")
     since = texts("ui.silent.since", time=visitor.seen_at) if visitor.seen_at else texts("ui.silent.never")
-    reason = None if checked is not None and checked.findings else texts(f"problem.{problem.id}", **problem.facts)
+    reason = (
+        None if checked and checked.findings and not checked.is_old else texts(f"problem.{problem.id}", **problem.facts)
+    )
     body = join(
         _title("bad", texts("ui.silent")),
         sub(sentence(since)),
@@ -84,7 +90,8 @@ async def _outage_page(visit: Visit, error: RequestError) -> Page:
         tag("div", await _backup_card(visit, checked), class_="cards") if visit.source is not None else None,
         _last_known_members(visit),
     )
-    return Page(texts("ui.tab.overview"), body, refresh_s=REFRESH_S if checked is not None else LOADING_REFRESH_S)
+    is_complete = checked is not None and not checked.is_pending
+    return Page(texts("ui.tab.overview"), body, refresh_s=REFRESH_S if is_complete else LOADING_REFRESH_S)
 
 
 def _last_known_members(visit: Visit) -> Markup:
@@ -251,5 +258,5 @@ def _row(visit: Visit, member: MemberStatus, *, is_crashing: bool) -> list[Child
 async def alive(visit: Visit) -> Page:
     """Polled by open pages, which warn when no member responds. Raises RequestError."""
     with suppress(PermissionDeniedError):
-        await visit.client.kv.get(b"\0", count_only=True, serializable=True, timeout=CALL_S)
+        await visit.client.cluster.members(linearizable=False, timeout=CALL_S)
     return Page("", Markup(""), status=204, data=b"")

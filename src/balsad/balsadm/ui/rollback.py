@@ -18,7 +18,6 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, NotEnoughSpace, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.comparing.key_groups import name_keys
@@ -30,13 +29,14 @@ from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_f
 from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.message import COMMAND_INDENT, terminal_form
-from balsad.balsadm.ui.editor import conflict_page, failure_page
-from balsad.balsadm.ui.layout import field, grouped, notice, sub, table, titled, warnings
+from balsad.balsadm.ui.editor import editor_page
+from balsad.balsadm.ui.failures import as_problem
+from balsad.balsadm.ui.layout import field, grouped, notice, redirect, sub, table, titled, warnings
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, key_text, link, plain, sentence, tag
 from balsad.balsadm.ui.pager import Pager
 from balsad.balsadm.ui.values import difference
 from balsad.balsadm.ui.visit import Page, Visit
-from balsad.balsadm.ui.visitor import Preview
+from balsad.balsadm.ui.visitor import Draft, Preview
 from balsad.client import Client
 from balsad.errors import RequestError
 
@@ -199,6 +199,9 @@ def preview_page(visit: Visit, preview: Preview, plan_id: str, name_error: str =
         _confirmation_form(visit, preview, plan_id, name_error) if steps else notice(nothing),
         table(texts, ("key", "what"), rows, texts("ui.plan")) if rows else None,
         pager.links(len(steps), plan=plan_id),
+        tag("p", tag("a", texts("ui.edit.back"), href=preview.editor_url, class_="button"))
+        if preview.editor_url
+        else None,
     )
 
 
@@ -297,15 +300,10 @@ async def _write(visit: Visit, preview: Preview) -> Page:
         if isinstance(plan, OldKeys):
             raise
         # This page gets the typed value, so that the visitor does not lose it.
-        return failure_page(visit, plan.key, plan.value, _problem(texts, _as_problem(visit, error)))
+        draft = Draft(plan.key, plan.guard, plan.value)
+        return editor_page(visit, preview.editor_url, draft, _problem(texts, as_problem(error, visit.visitor)))
     finally:
         visit.visitor.listings.clear()
-
-
-def _as_problem(visit: Visit, error: RequestError | Problem) -> Problem:
-    if isinstance(error, Problem):
-        return error
-    return problem_of_call(error, visit.client.endpoints, visit.visitor.etcd_user)
 
 
 def _nothing_written(texts: Texts, preview: Preview, *reasons: Child) -> Page:
@@ -317,12 +315,12 @@ def _preview_again(texts: Texts, preview: Preview) -> Markup:
 
 
 async def _write_typed(visit: Visit, preview: Preview, write: KeyWrite) -> Page:
-    """Write a typed value. If the key has changed since it was read, return the conflict page instead."""
+    """Write a typed value. If the key has changed since it was read, a new preview shows the conflict."""
     texts, writer, key = visit.texts, KeyWriter(visit.client), write.key
     has_conflict = await writer.write([write])
     if has_conflict:
-        now = await LiveState.at(visit.client, key)
-        return await asyncio.to_thread(conflict_page, visit, key, write.value, (await now.load([key])).get(key))
+        visit.visitor.drafts.save(preview.editor_url, Draft(key, write.guard, write.value))
+        return redirect(preview.url)
     revision = writer.outcome.revisions[0]
     undo = link("/rollback", key=key, to=revision - 1, until=revision)
     done = notice(texts("ui.edit.done", prefix=plain(key)), "good")
@@ -337,7 +335,7 @@ async def _write_old_keys(visit: Visit, preview: Preview, keys: OldKeys) -> Page
     except (RequestError, Problem) as error:
         if not keys.outcome.may_have_written:
             raise
-        failure = _as_problem(visit, error)
+        failure = as_problem(error, visit.visitor)
     return await asyncio.to_thread(_result, visit.texts, preview, keys, failure)
 
 

@@ -5,18 +5,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from importlib import import_module
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.problem import NotPermitted, Problem
-from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.texts import LANGUAGES, Texts, accepted_language
 from balsad.balsadm.ui.access import Sessions, Token, is_own_name, is_own_origin
+from balsad.balsadm.ui.failures import failure_notice, failure_page
 from balsad.balsadm.ui.layout import HEADERS, document, field, notice, sub, titled
-from balsad.balsadm.ui.markup import Query, join, sentence, tag
-from balsad.balsadm.ui.unconfirmed import may_lack_quorum
+from balsad.balsadm.ui.markup import Query, hidden, join, link, tag
 from balsad.balsadm.ui.visit import AuditLog, DataSource, Page, Visit
 from balsad.balsadm.ui.visitor import Visitor
 from balsad.errors import RequestError
@@ -50,7 +49,11 @@ FILES: Final = {
     "/page.js": ("page.js", "text/javascript; charset=utf-8"),
     "/icon.svg": ("icon.svg", "image/svg+xml"),
 }
-RETRY_S: Final = 5
+_WITHOUT_KEYS: Final = ("/", "/charts", "/alive", "/leave")
+"""These pages show no key, and are needed most during an outage, in which a login cannot be checked."""
+BRIEF_CHECK_S: Final = 2.0
+NO_SESSION: Final = {"X-Session": "none"}
+"""Tells the script of an open page that its session has ended."""
 TEXT: Final = {"Content-Type": "text/plain; charset=utf-8", "X-Content-Type-Options": "nosniff"}
 
 
@@ -78,7 +81,7 @@ class Site:
         samples: Mapping[str, Sequence[Point]] | None = None,
         recorded: Recorded | None = None,
         audit: AuditLog | None = None,
-        has_valid_login: Callable[[Visitor], Awaitable[bool]] = Visitor.has_valid_login,
+        has_valid_login: Callable[[Visitor], Awaitable[bool]] | None = None,
     ) -> None:
         """`has_valid_login` is called before every page; the session ends if it returns False.
 
@@ -97,7 +100,7 @@ class Site:
         self._operator = operator
         self._log_in = log_in
         self._audit = audit
-        self._visit = partial(
+        self._make_visit = partial(
             Visit,
             title=title,
             source=source,
@@ -132,6 +135,9 @@ class Site:
     def close(self) -> None:
         for task in self._tasks:
             task.cancel()
+        self.end_sessions()
+
+    def end_sessions(self) -> None:
         self._sessions.end()
 
     async def _respond_always(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
@@ -151,16 +157,14 @@ class Site:
         visitor: Visitor | None = None
         try:
             visitor = self._sessions.find(request)
-            if visitor is not None and not await self._has_valid_login(visitor):
+            if visitor is not None and not await self._may_continue(request, visitor):
                 self._sessions.close(request)
                 visitor.close()
                 await visitor.client.close()
                 visitor = None
             page = await self._page(request, texts, visitor)
         except Exception as error:
-            page = self._failed(error, texts, visitor)
-            # A member that does not respond now may do so soon.
-            page.refresh_s = RETRY_S if isinstance(error, RequestError) and request.method == "GET" else 0
+            page = self._failed(error, request, texts, visitor)
         if responder.closed:
             return
         if page.data is not None:
@@ -172,7 +176,17 @@ class Site:
             () if visitor is None else self._visible_tabs(visitor),
             visitor.user if visitor is not None else "",
         )
-        responder.respond(page.status, {**HEADERS, **page.headers}, body)
+        responder.respond(page.status, {**HEADERS, **page.headers, **({} if is_logged_in else NO_SESSION)}, body)
+
+    async def _may_continue(self, request: HttpRequest, visitor: Visitor) -> bool:
+        """Whether a session is still valid. Raises RequestError if that is unknown, and the page may show keys."""
+        if self._has_valid_login is None:
+            return True
+        if request.path not in _WITHOUT_KEYS:
+            return await self._has_valid_login(visitor)
+        with suppress(RequestError, TimeoutError):
+            return await asyncio.wait_for(self._has_valid_login(visitor), BRIEF_CHECK_S)
+        return True
 
     def _visible_tabs(self, visitor: Visitor) -> Sequence[str]:
         if self._audit is None or self._audit.may_read(visitor.user):
@@ -185,30 +199,33 @@ class Site:
         if query.text("token") and self._operator is not None:
             if self.token.take(query.text("token")):
                 self.on_token_used()
-                return self._go_to_start(texts, self._sessions.open(self._operator, secure=request.secure))
+                return _go_to(_destination(request), texts, self._sessions.open(self._operator, secure=request.secure))
             if visitor is None:
                 return _refusal(texts, "ui.used-token")
         if request.path == "/leave" and request.method == "POST":
             if visitor is not None:
                 visitor.close()
-            return self._go_to_start(texts, self._sessions.close(request))
-        if visitor is None:
+            return _go_to("/", texts, self._sessions.close(request))
+        if visitor is None or (request.path == "/" and _form(request).text("user")):
             return await self._authenticate(request, texts)
         module = PAGES.get(request.path)
         if module is None or (module in _ONLY_WITH_TAB and module not in self._tabs):
             return titled(texts("ui.no-page"), status=404)
-        visit = self._visit(
+        name, _, function = module.partition(":")
+        render = getattr(import_module(f"balsad.balsadm.ui.{name}"), function or "page")
+        page: Page = await render(self._visit(request, texts, visitor))
+        return page
+
+    def _visit(self, request: HttpRequest, texts: Texts, visitor: Visitor) -> Visit:
+        return self._make_visit(
             path=request.path,
-            query=query,
+            query=Query(request.query),
             form=_form(request),
             is_post=request.method == "POST",
             texts=texts,
             visitor=visitor,
             may_change=self.may_change,
         )
-        name, _, function = module.partition(":")
-        page: Page = await getattr(import_module(f"balsad.balsadm.ui.{name}"), function or "page")(visit)
-        return page
 
     async def _authenticate(self, request: HttpRequest, texts: Texts) -> Page:
         """Respond to a visitor without a session: with a login form, if there are users."""
@@ -218,34 +235,37 @@ class Site:
         name, password = form.text("user"), form.data("password").decode(errors="replace")
         visitor = await self._log_in(name, password)
         if visitor is not None:
-            return self._go_to_start(texts, self._sessions.open(visitor, secure=request.secure))
-        return _login(texts, name)
+            return _go_to(_destination(request), texts, self._sessions.open(visitor, secure=request.secure))
+        return _login(texts, name, _destination(request))
 
-    def _go_to_start(self, texts: Texts, cookie: str) -> Page:
-        """Go to the first page, not by a redirect: after a click on another site that would lack the cookie."""
-        body = join(
-            tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", texts("ui.continue"), href="/"))
-        )
-        return Page("balsadm", body, headers={"Set-Cookie": cookie})
+    def _failed(self, error: Exception, request: HttpRequest, texts: Texts, visitor: Visitor | None) -> Page:
+        """Return the error page; or the editor with the error, so that no typed text is lost."""
+        reason = failure_notice(error, texts, visitor)
+        if request.path == "/edit" and visitor is not None:
+            from balsad.balsadm.ui.editor import interrupted_editor
 
-    def _failed(self, error: Exception, texts: Texts, visitor: Visitor | None) -> Page:
-        """Return the error page, with status 502 for an error of etcd, 400 for a Problem, and 500 for a bug."""
-        status = 400
-        hint = sub(tag("a", texts("ui.needs-quorum"), href="/")) if may_lack_quorum(error) else None
-        if isinstance(error, RequestError):
-            client = None if visitor is None else visitor.client
-            endpoints = [] if client is None else client.endpoints
-            error, status = problem_of_call(error, endpoints, "" if visitor is None else visitor.etcd_user), 502
-        if isinstance(error, Problem):
-            text = texts(f"problem.{error.id}", **error.facts)
-            if isinstance(error, NotPermitted) and visitor is not None:
-                text = texts("ui.not-permitted", user=visitor.etcd_user, reason=error.facts["reason"])
-        else:
-            _log.error("a page failed", exc_info=error)
-            text, status = texts("ui.broken"), 500
-        return titled(
-            texts("ui.failed"), tag("p", sentence(text), class_="notice bad", role="alert"), hint, status=status
-        )
+            if editor := interrupted_editor(self._visit(request, texts, visitor), reason):
+                return editor
+        return failure_page(error, texts, reason, may_repeat=request.method == "GET")
+
+
+def _destination(request: HttpRequest) -> str:
+    """The page to which a login leads: the one that was requested, or that has sent a form. Never another site."""
+    path, query = request.path, request.query
+    if request.method == "POST":
+        referrer = request.headers.get("referer", "").removeprefix(request.headers.get("origin", ""))
+        path, _, query = (_form(request).text("next") or referrer).partition("?")
+    if path not in PAGES or path == "/alive":
+        return "/"
+    return link(path, **{**Query(query).parameters, "token": ""})
+
+
+def _go_to(url: str, texts: Texts, cookie: str) -> Page:
+    """Go to a page, not by a redirect: after a click on another site that would lack the cookie."""
+    body = join(
+        tag("meta", http_equiv="refresh", content=f"0;url={url}"), tag("p", tag("a", texts("ui.continue"), href=url))
+    )
+    return Page("balsadm", body, headers={"Set-Cookie": cookie})
 
 
 @cache
@@ -266,10 +286,11 @@ def _refusal(texts: Texts, text_id: str) -> Page:
     return titled(texts("ui.closed"), sub(texts(text_id)), status=403)
 
 
-def _login(texts: Texts, user: str) -> Page:
+def _login(texts: Texts, user: str, destination: str) -> Page:
     """The form; `user` is a name that was just refused."""
     form = tag(
         "form",
+        hidden("next", destination),
         field(texts("ui.user"), "user", user),
         field(texts("ui.password"), "password", "", type_="password"),
         tag("button", texts("ui.log-in")),

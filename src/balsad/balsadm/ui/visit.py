@@ -108,6 +108,14 @@ class CheckResults:
     failure: Problem | None = None
     """Why the cluster could not be examined."""
     checked_at: datetime | None = None
+    is_old: bool = False
+    """Whether newer checks are running, or have failed."""
+    error: Problem | None = None
+    """Why the latest checks have failed. The findings are then those of earlier checks, if there were any."""
+
+    @property
+    def is_pending(self) -> bool:
+        return self.is_old and self.error is None
 
 
 class DataSource(Protocol):
@@ -117,10 +125,10 @@ class DataSource(Protocol):
     """
 
     async def findings(self, cluster_state: str = "") -> CheckResults | None:
-        """Return the doctor's findings; None while the checks are still running.
+        """Return the doctor's findings; None until the first checks have ended.
 
         Recent findings are reused as long as `cluster_state`, any text that summarizes the cluster's health, is
-        unchanged.
+        unchanged. After that, they are marked as old until new ones arrive.
         """
 
     async def backups(self, *, prefers_fresh: bool = False) -> BackupListing | None:

@@ -10,7 +10,6 @@ import asyncio
 import re
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -22,9 +21,10 @@ from balsad.balsadm.history.writing.key_writer import KeyWrite
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
 from balsad.balsadm.ui.listing import Listings, ReadRate, present
+from balsad.balsadm.ui.markup import link
+from balsad.balsadm.ui.readable_keys import ReadableKeys
 from balsad.balsadm.ui.visit import DataSource, OpenedState, Page
 from balsad.client import Client
-from balsad.errors import AuthFailedError, PermissionDeniedError
 
 if TYPE_CHECKING:
     from balsad.balsadm.operations.old_keys import OldKeys
@@ -36,7 +36,40 @@ _GROUPED: Final = re.compile(r"\d{1,3}(?:[\s,.'_]\d{3})+")
 _REVISION_DIGITS_MAX: Final = 18
 PLANS_MAX: Final = 8
 RESULTS_MAX: Final = 64
-LOGIN_CHECK_S: Final = 5.0
+DRAFTS_MAX: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """A text for a key, and the revision of the value from which it began."""
+
+    key: bytes
+    revision: int
+    text: bytes
+    other_value: bytes | None = None
+    """What another client has written at `revision`, while the text was being typed."""
+
+
+class Drafts:
+    """The texts that a visitor has last sent, by the URL of their editor."""
+
+    def __init__(self) -> None:
+        self._drafts: dict[str, Draft] = {}
+
+    def begin(self, draft: Draft) -> str:
+        """Keep a new draft; returns the URL of its editor."""
+        url = link("/edit", key=draft.key, revision=draft.revision, draft=secrets.token_hex(6))
+        self.save(url, draft)
+        return url
+
+    def save(self, url: str, draft: Draft) -> None:
+        self._drafts.pop(url, None)
+        self._drafts[url] = draft
+        if len(self._drafts) > DRAFTS_MAX:
+            del self._drafts[next(iter(self._drafts))]
+
+    def get(self, url: str) -> Draft | None:
+        return self._drafts.get(url)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +90,8 @@ class Preview:
     """The states that the plan was made from."""
     url: str = ""
     """The URL of the page that makes this plan again."""
+    editor_url: str = ""
+    """The URL of the editor in which the value was typed."""
     undoes_deletion: bool = False
     """Whether the plan only brings deleted keys back."""
 
@@ -102,9 +137,13 @@ class Visitor:
         self.client = client
         self.user = user
         self.etcd_user = user or etcd_user
+        self.auth_revision = 0
+        """The revision of etcd's users and roles at which the login was last checked."""
+        self.readable = ReadableKeys(client, self.etcd_user)
         self.listings = Listings(client, read_rate)
         self.feeds = Feeds(client)
         self.plans = Plans()
+        self.drafts = Drafts()
         self.check_write_target: Callable[[], None] | None = None
         """A blocking check before a write: it raises Problem unless all endpoints lead to one cluster. It is None in
         the UI that a member serves itself.
@@ -146,22 +185,15 @@ class Visitor:
             self._times_s[opened.state.revision] = opened.state.time_s
         return opened
 
-    async def has_valid_login(self) -> bool:
-        """False once the user was deleted or its password changed. Raises RequestError if etcd cannot be reached.
-
-        Pages also show cached keys and open watches, which etcd does not check again.
-        """
-        if not self.user:
-            return True
-        try:
-            # etcd rejects the old token, and the client then authenticates again with the old password.
-            with suppress(PermissionDeniedError):
-                await self.client.kv.get(b"\0", count_only=True, serializable=True, timeout=LOGIN_CHECK_S)
-        except AuthFailedError:
-            return False
-        return True
+    def note_auth_revision(self, revision: int) -> None:
+        """Drop what was read under other permissions: etcd does not check cached keys and open watches again."""
+        if revision != self.auth_revision:
+            self.auth_revision = revision
+            self.close()
 
     def close(self) -> None:
+        """End the watches, and drop all cached keys."""
+        self.readable.clear()
         self.listings.clear()
         self.feeds.clear()
 

@@ -42,7 +42,6 @@ TEXTS: Final[dict[str, str]] = {
     "ui.failed": "The request failed",
     "ui.needs-quorum": "This page needs a quorum. See the Overview for the cluster's state.",
     "ui.unconfirmed": "No quorum has confirmed this read, so these are the current keys of one member. They may be out of date. The Overview shows the cluster's state.",
-    "ui.broken": "Internal error. See the terminal or the member's log for details.",
     "ui.log-in": "Log in",
     "ui.log-in-how": "Enter the name and password of a user of this etcd cluster.",
     "ui.user": "User",
@@ -258,4 +257,9 @@ TEXTS: Final[dict[str, str]] = {
     "ui.charts.watches": "Open watches",
     "ui.charts.unrecorded": "This machine has no samples of this period. `balsadm guard` records them.",
     "ui.charts.peaks": "Each point is the peak of {count} minutes. Latencies are 99th percentiles. A gap means that no data was collected.",
+    "problem.ui-broken": "Internal error. See the terminal or the member's log for details.",
+    "ui.edit.back": "Back to the editor",
+    "ui.keys.only-permitted": "Only the keys that {user} may read are included.",
+    "ui.findings.failed": "The checks have failed, and will be repeated. {reason}",
+    "ui.findings.old": "These are the findings of {time}. They may be out of date until new checks have ended.",
 }

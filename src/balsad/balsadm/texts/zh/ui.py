@@ -42,7 +42,6 @@ TEXTS: Final[dict[str, str]] = {
     "ui.failed": "操作未成功",
     "ui.needs-quorum": "此页面需要多数派。请在概览页查看集群状态。",
     "ui.unconfirmed": "此次读取未得到多数派确认，因此这里显示的是单个成员当前的键，可能已过时。集群状态见概览页。",
-    "ui.broken": "balsadm 自身出错。详情见终端或成员日志。",
     "ui.log-in": "登录",
     "ui.log-in-how": "使用此 etcd 集群的用户。",
     "ui.user": "用户",
@@ -258,4 +257,9 @@ TEXTS: Final[dict[str, str]] = {
     "ui.charts.watches": "打开的 watch",
     "ui.charts.unrecorded": "本机没有这段时间的采样。`balsadm guard` 会记录采样。",
     "ui.charts.peaks": "每个点是 {count} 分钟内的峰值。延迟为 P99。曲线中断表示没有采集到数据。",
+    "problem.ui-broken": "内部错误。详情见终端或成员的日志。",
+    "ui.edit.back": "返回编辑",
+    "ui.keys.only-permitted": "仅包含 {user} 有权读取的键。",
+    "ui.findings.failed": "检查失败，稍后会重试。{reason}",
+    "ui.findings.old": "以下是 {time} 的检查结果，在新的检查结束前可能已过时。",
 }

@@ -96,7 +96,13 @@
     }
   };
 
-  const get = (url) => fetch(url, { cache: "no-store", signal: AbortSignal.timeout(REQUEST_MS) });
+  // Once the session has ended, this page's URL shows the login form, which leads back here.
+  const get = async (url) => {
+    const response = await fetch(url, { cache: "no-store", signal: AbortSignal.timeout(REQUEST_MS) });
+    if (response.headers.get("X-Session") !== "none") return response;
+    location.replace(location.pathname + location.search);
+    return new Promise(() => {});
+  };
 
   // Returns false if the cluster did not respond. The page then keeps its last content.
   const refresh = async () => {
@@ -142,6 +148,20 @@
     });
     schedule();
   }
+
+  // ---- typed text, which this tab keeps through a reload and a login
+
+  // The form's URL names the key and the revision from which the text began.
+  const editor = document.querySelector("form.edit textarea");
+  if (editor) {
+    const name = JSON.stringify([document.querySelector(".who span")?.textContent, editor.form.action]);
+    editor.value = sessionStorage.getItem(name) ?? editor.value;
+    editor.addEventListener("input", () => {
+      sessionStorage.removeItem(name); // If the storage is full, an older text must not stay.
+      sessionStorage.setItem(name, editor.value);
+    });
+  }
+  document.querySelector("form.who")?.addEventListener("submit", () => sessionStorage.clear());
 
   // ---- the Copy button
 
