@@ -4,6 +4,7 @@ import shutil
 
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
 from balsad.balsadm.backup.formats.manifest import v2_part_name
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.history.opening.stored_snapshots import list_snapshots
@@ -44,3 +45,15 @@ def test_its_keys_are_not_taken_for_a_snapshot_or_for_a_piece_of_one(tmp_path):
 
     assert list_snapshots(target, target.list()) == []
     assert [path.name for path in directory.glob("*/part-*")] == ["part-0001"], "the manual joins these"
+
+
+def test_a_whole_store_and_a_guards_copies_are_read(tmp_path):
+    archive = Archive(
+        DirectoryTarget(str(shutil.copytree(FORMAT_SAMPLES / "backup" / "v2_copies", tmp_path / "target")))
+    )
+    (stored,) = load_catalog(archive).timelines
+
+    keys = [set(V2State(read_v2_copy(archive, stored, copy, ()).saved).client_values()) for copy in stored.v2_copies]
+
+    assert keys == [{b"/_first", b"/second"}, {b"/_first"}]
+    assert (stored.last_v2.extent, stored.last_v2.revision) == ("whole", 3)

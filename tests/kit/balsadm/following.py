@@ -20,6 +20,7 @@ from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.events import Event
 from balsad.balsadm.backup.changes.options import Options, Timings
 from balsad.balsadm.backup.changes.scheduler import BackupActions
+from balsad.balsadm.backup.changes.v2_copier import V2Source
 from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.full.run import BackupOutcome
@@ -58,7 +59,9 @@ QUICK = Timings(
 class Archiving:
     """An archiver of the cluster "prod" with its events. `changes` are fields of its `Options`."""
 
-    def __init__(self, endpoints: Sequence[str], target: Target, directory: Path, **changes: Any) -> None:
+    def __init__(
+        self, endpoints: Sequence[str], target: Target, directory: Path, v2: V2Source | None = None, **changes: Any
+    ) -> None:
         self.events: list[Event] = []
         self.target = target
         self.archive = Archive(target)
@@ -66,7 +69,7 @@ class Archiving:
         self._spool = directory / "spool"
         defaults = {"packer": lambda: make_packer(()), "timings": QUICK, "cluster": "prod", "every_s": 0}
         self.options = Options(directory=str(directory / "changes"), **{**defaults, **changes})
-        actions = BackupActions(self.take_backup)
+        actions = BackupActions(self.take_backup, v2=v2)
         self.archiver = Archiver(self._connect, self.archive, self.options, actions, self.events.append)
 
     def _connect(self, loop: SmallLoop) -> Client:

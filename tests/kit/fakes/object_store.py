@@ -32,6 +32,8 @@ class Habits:
     """For each of the next puts, whether its connection is closed "before" or "after" the object is stored."""
     exceeds_quota: bool = False
     """Puts fail with 403, as in Ceph."""
+    bad_requests: list[str] = field(default_factory=list)
+    """The next puts fail with 400 and these codes."""
     may_delete: bool = True
     is_full: bool = False
     wants_checksum: bool = False
@@ -111,6 +113,9 @@ class _Handler(BaseHTTPRequestHandler):
             if reset == "after":
                 store.objects.setdefault(name, data)
             self.close_connection = True
+            return
+        if store.bad_requests:
+            self._refuse(400, store.bad_requests.pop(0), "The request has failed")
             return
         if store.exceeds_quota:
             self._refuse(403, "QuotaExceeded", "")

@@ -88,6 +88,7 @@ MANIFEST: Final = {
     "stores": [str],
     "left_out": [str],
     "v2_index": int,
+    "v2_lacks": [str],
     "v2": {"size": int, "sha256": str},
     "file": {"size": int, "sha256": str},
     "piece": int,

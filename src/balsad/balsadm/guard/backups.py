@@ -45,7 +45,9 @@ STALLED: Final = "guard-follow"
 _BACKUP: Final = "guard-backup"
 _VERIFICATION: Final = "guard-verify"
 _RESTORE_TEST: Final = "guard-drill"
+_V2: Final = "guard-v2"
 _REMEDIES: Final = {
+    _V2: balsadm("backup run"),
     _BACKUP: balsadm("backup run"),
     _VERIFICATION: balsadm("backup list"),
     _RESTORE_TEST: balsadm("backup verify", "--restore-test"),
@@ -145,7 +147,7 @@ class Backups:
             status, behind_s = archiver.status(), max(behind_s, _SEGMENTS_BEHIND * archiver.segment_s)
             if archiver.is_standby:  # another guard archives, so this one cannot lag and drops its old failures
                 self._current_at = now
-                self.forget_failures((_BACKUP, _VERIFICATION) if self._tests_for_active else _REMEDIES)
+                self.forget_failures((_BACKUP, _VERIFICATION, _V2) if self._tests_for_active else _REMEDIES)
             elif status.works and status.behind_s < behind_s:
                 self._current_at = now - status.behind_s
         failure = self._continuous.failure(min(behind_s, _FAILURE_S))
@@ -172,6 +174,8 @@ class Backups:
             self._failures[_BACKUP], self._backing_up_until = reason, time.time()
         elif isinstance(event, events.VerificationFailed | events.Verified):
             self._failures[_VERIFICATION] = reason
+        elif isinstance(event, events.V2Failed | events.V2Resumed | events.Archiving):  # the last starts a new copier
+            self._failures[_V2] = reason
 
     def _test_restores(self) -> None:
         """The active guard restores the newest backup once a day, or a standby if the active one lacks the key."""

@@ -59,6 +59,7 @@ _EXPLAINED_BY: Final[Mapping[str, frozenset[str]]] = {
     "guard-backup": _NO_BACKUPS | {"alarm-corrupt", "hash-differs", STALLED},
     COPY_FAILING: checks.OUTAGES | {"cluster-mismatch", "alarm-corrupt", "hash-differs"},
     "guard-drill": _NO_BACKUPS | {"backup-verification-failed"},
+    "guard-v2": _NO_BACKUPS,
     "guard-verify": _NO_BACKUPS | {"backup-verification-failed"},
 }
 """The guard's own alerts, and the root causes of which each is only a symptom."""

@@ -20,6 +20,7 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
 from balsad.balsadm.backup.changes.scheduler import BackupActions
+from balsad.balsadm.backup.changes.v2_copier import V2Source
 from balsad.balsadm.backup.configuration.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
 from balsad.balsadm.backup.configuration.settings import KEEP_FLAGS
 from balsad.balsadm.backup.configuration.target_setup import changes_directory, check_new_target
@@ -28,12 +29,16 @@ from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.formats.packing import AGE, Packer, make_packer
 from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.members.member_http import MemberHttp
+from balsad.balsadm.backup.members.v2_reading import V2Reader
 from balsad.balsadm.base.problem import FAILED, PolicyOutdated, Problem, TargetFull, WrongPassword
-from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
+from balsad.balsadm.cluster.connection import Connection, connection_of, login_of, make_client, page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
+from balsad.client.client import Client
+from balsad.client.loops import SmallLoop
+from balsad.ctl.console import Console
 
 _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
@@ -139,6 +144,12 @@ class _LiveSettings:
             return _Settings(connection, packer, silent.session.recorded_id)
 
 
+def v2_reader(connection: Connection, console: Console) -> V2Reader:
+    """A reader of the cluster's v2 store, with the access to the hosts that the cluster file describes."""
+    host_settings = connection.host_settings if connection.statefulset is None else None
+    return V2Reader(page_tls(connection), login_of(connection, console), host_settings)
+
+
 def make_archiver(context: Context, on_event: events.Listener, take_backup: Callable[[Context], object]) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
     archive = context.backups.recent_archive()
@@ -181,9 +192,13 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
             spool.set_target_full(is_full=False)
         on_event(event)
 
-    actions = BackupActions(lambda: take_backup(context), verify_chain if can_read else None)
+    def connect(loop: SmallLoop) -> Client:
+        return make_client(live.read_connection(), loop, console)
+
     console = context.output.console
-    return Archiver(lambda loop: make_client(live.read_connection(), loop, console), archive, options, actions, listen)
+    v2 = V2Source(connect, lambda: v2_reader(live.get().connection, console))
+    actions = BackupActions(lambda: take_backup(context), verify_chain if can_read else None, v2)
+    return Archiver(connect, archive, options, actions, listen)
 
 
 def describe(context: Context, event: events.Event) -> str:

@@ -48,10 +48,13 @@ class ReplayedTree:
     tree: Store
     is_complete: bool
     """False if damage has ended the replay before the end of the log."""
+    member_id: int
 
 
-def replay_tree(data_dir: str) -> ReplayedTree:
+def replay_tree(data_dir: str, until_index: int | None = None) -> ReplayedTree:
     """Rebuild the v2 tree of a data directory, which is not changed. Entries above the commit index are applied too.
+
+    With `until_index`, the log may be that of a running member: later entries are ignored, and so is damage after it.
 
     Raises: OpsError, OSError.
     """
@@ -60,6 +63,8 @@ def replay_tree(data_dir: str) -> ReplayedTree:
         # The tree is the state at index `start`. The entries after it have no gap up to index `end`.
         tree, start = _newest_tree(place, log)
         end = log.unbroken_until(start)
+        if until_index is not None:
+            end = min(end, max(start, until_index))
         # The v2 tree also stores the membership, so changes to `cluster` are written to it.
         cluster = Cluster(server_version=_ANY_VERSION, learners_max=sys.maxsize)
         cluster.use_tree(tree)
@@ -76,7 +81,9 @@ def replay_tree(data_dir: str) -> ReplayedTree:
         is_start_known = bool(start) or not log.may_be_restored
         # A gap has ended the replay early if the log shows that a later entry or snapshot existed.
         has_reached_end = end >= max(log.last_index, log.snapshot_index)
-        return ReplayedTree(tree, is_complete=is_start_known and is_end_known and has_reached_end)
+        if until_index is not None:
+            is_end_known, has_reached_end = True, end >= until_index
+        return ReplayedTree(tree, is_start_known and is_end_known and has_reached_end, log.member_id)
 
 
 def _newest_tree(place: DataDir, log: ScannedLog) -> tuple[Store, int]:

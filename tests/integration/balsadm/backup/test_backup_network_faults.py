@@ -34,6 +34,15 @@ def test_an_upload_is_repeated_after_a_reset(bucket, habits, resets):
     assert (bucket.get("file"), habits.resets) == (b"own", [])
 
 
+def test_an_upload_is_repeated_after_a_transient_bad_request_only(bucket, habits):
+    habits.bad_requests = ["RequestTimeout", "IncompleteBody", "BadDigest"]
+    assert bucket.put_new("file", b"own")
+
+    habits.bad_requests = ["InvalidArgument"]
+    with pytest.raises(Problem):
+        bucket.put_new("other", b"own")
+
+
 def test_a_repeated_upload_leaves_another_writers_object(bucket, habits):
     habits.objects["etcd/prod/file"], habits.resets = b"other", ["before"]
 

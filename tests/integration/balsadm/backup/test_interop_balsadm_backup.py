@@ -14,6 +14,7 @@ import pytest
 from balsad.balsadm.history.opening.v2_keys import read_v2
 from balsad.testing import Member as UnderTest
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.v2_kit import hide_files
 from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.judges import judge
@@ -76,11 +77,14 @@ def test_a_backup_that_may_not_read_the_v2_keys_is_not_complete(tmp_path: Path) 
             ("enable", b""),
         ):
             assert fetch(f"{member.client_url}/v2/auth/{path}", "PUT", body)[0] in (200, 201)
-        result = balsadm("-w", "json", "--endpoints", member.client_url, "backup", "run")
-        logged_in = balsadm("-w", "json", "--endpoints", member.client_url, "--user=root:secret", "backup", "run")
+        hide_files(tmp_path, member.client_url)
+        result = balsadm("-w", "json", "backup", "run")
+        logged_in = balsadm("-w", "json", "--user=root:secret", "backup", "run")
 
     assert (result.code, logged_in.json["result"]["stores"]) == (1, ["v3", "v2"])
     assert (result.json["result"]["stores"], result.json["result"]["left_out"]) == (["v3"], ["v2"])
+    assert logged_in.json["result"]["v2_lacks"] == ["hidden-keys", "users"]
+    assert "v2-listed" in [finding["id"] for finding in logged_in.json["findings"]]
     assert "v2-unread" in [finding["id"] for finding in result.json["findings"]]
 
 

@@ -7,6 +7,7 @@ request starts further on:
     changes/DIRECTORY/          at the first segment that the reader needs, or at the end of the summary
     changes/DIRECTORY/marks/    at the mark of the last segment
     timelines/ID/seen-          at the time of the oldest full backup that the reader needs
+    timelines/ID/v2-            after the copies that the reader needs; the newest come first
     claims, pulses, records     after the newest ones
 
 A summary, `cache/segments/DIRECTORY/NEXT.json`, stands in for the segments that begin before the revision NEXT, which
@@ -32,6 +33,7 @@ from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.manifest import Manifest
 from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
+from balsad.balsadm.backup.formats.v2_copy import parse_copy
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target, descending, list_after, list_pages, of_descending
 
 SUMMARIES: Final = "cache/segments/"
@@ -108,6 +110,8 @@ class _Listing:
         # `match[1]` is a prefix of names, or a segment directory.
         if match := _NEWEST_FIRST.fullmatch(name):
             return match[1] + _END
+        if (copy := parse_copy(name)) and (self._scope.accepts_summary or copy.time_ms < self._horizon_ms):
+            return f"timelines/{copy.timeline_id}/v2-{_END}"
         if match := _SEGMENT.fullmatch(name):
             return self._skip_segments(match[1])
         if match := _MARK.fullmatch(name):

@@ -29,6 +29,7 @@ from balsad.balsadm.backup.formats.observations import AuthState, Delay, Observa
 from balsad.balsadm.backup.formats.segment import Segment
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline, legacy_id, record_file
 from balsad.balsadm.backup.formats.times import CLOCK_TOLERANCE_MS
+from balsad.balsadm.backup.formats.v2_copy import Extent, V2Copy, best_v2_copy
 from balsad.balsadm.base.problem import USAGE, Problem
 
 _UNNAMED = "\0"
@@ -94,6 +95,8 @@ class StoredTimeline:
     """Only a process that has proved that the cluster continues this timeline records them."""
     delays: tuple[Delay, ...] = ()
     """The periods whose changes have no exact times."""
+    v2_copies: tuple[V2Copy, ...] = ()
+    """Those that an archiver has stored between the full backups."""
 
     @property
     def label(self) -> str:
@@ -214,25 +217,31 @@ class StoredTimeline:
         revisions += [entry.revision for entry in self.entries]
         return max(revisions)
 
+    def v2_history(self, named_backup: str = "") -> list[V2Copy]:
+        """The v2 copies of the archiver and of the usable backups, and of a named one, the newest first."""
+        usable = (backup.manifest for backup in self.backups if backup.is_usable or backup.name == named_backup)
+        # `left_out` is set on a backup that could not read the v2 store, and so says nothing about it.
+        copies = [*(manifest.v2_copy for manifest in usable if not manifest.left_out), *self.v2_copies]
+        return sorted(copies, key=lambda copy: -copy.time_ms)
+
     @property
-    def v2_backup(self) -> Backup | None:
-        """The backup with the v2 keys of this timeline's end; None without any. No revision shows such keys."""
-        # `left_out` is set on a backup that lacks the member's v2 keys.
-        newest = next((backup for backup in self.backups if backup.is_usable and not backup.manifest.left_out), None)
-        return newest if newest is not None and newest.manifest.v2 is not None else None
+    def last_v2(self) -> V2Copy | None:
+        """The copy with the v2 keys of this timeline's end; None without any. No revision shows such keys."""
+        newest = best_v2_copy(self.v2_history())
+        return None if newest is None or newest.extent is Extent.EMPTY else newest
 
     @property
     def v2_index(self) -> int:
         """The index of the v2 API that a cluster must have reached to continue it; 0 if there is none."""
-        backup = self.v2_backup
-        if backup is None:
-            return 0
-        return backup.manifest.v2_index or 0
+        copy = self.last_v2
+        return 0 if copy is None else copy.index
 
     @property
     def has_writes(self) -> bool:
         """Whether clients are known to have written, through either API."""
-        return self.reached >= FIRST_REVISION or any(backup.manifest.v2 for backup in self.backups)
+        return (
+            self.reached >= FIRST_REVISION or any(backup.manifest.v2 for backup in self.backups) or bool(self.v2_copies)
+        )
 
     @property
     def last_time_ms(self) -> int:

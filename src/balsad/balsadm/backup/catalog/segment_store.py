@@ -23,7 +23,7 @@ from balsad.balsadm.backup.formats.anchor import Anchor
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
 from balsad.balsadm.backup.formats.damage import DamageRecords
 from balsad.balsadm.backup.formats.observations import Record
-from balsad.balsadm.backup.formats.packing import AGE, GZIP, ZSTD, OtherKeyError, UnreadableError, unpack
+from balsad.balsadm.backup.formats.packing import AGE, OtherKeyError, UnreadableError, outer_step, unpack
 from balsad.balsadm.backup.formats.segment import (
     SEGMENTS_PREFIX,
     Moment,
@@ -43,7 +43,6 @@ from balsad.base.small_files import parse_json
 MARKS: Final = "marks/"
 _MARK_FORMAT: Final = 1
 _AGE_HEADER_BYTES_MAX: Final = 16 << 10
-_MAGIC: Final = ((b"age-encryption.org/v1", AGE), (b"\x28\xb5\x2f\xfd", ZSTD), (b"\x1f\x8b", GZIP))
 _ELECTION: Final = "followers/"
 _ENDED: Final = "-ended"
 """The suffix of the empty file beside an election file that shows that its archiver has resigned."""
@@ -188,7 +187,7 @@ class ChangeStore:
     def _unpack(self, segment: Segment, data: bytes) -> bytes:
         """Decrypt and decompress, as the magic number of each layer says. Raises UnreadableError."""
         try:
-            while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
+            while step := outer_step(data):
                 if step == AGE and not self._identities:
                     raise SegmentWithoutKeyError("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
                 data = unpack(data, [step], self._identities)

@@ -3,6 +3,7 @@
 timelines/00000003.json                  the record of timeline 3; the conditional write allocates the number
 timelines/ID/SEQUENCE-REVISION-AUTH-NAME a file for each full backup of the timeline with this ID, with its observation
 timelines/ID/seen-..., late-...          see observations.py
+timelines/ID/v2-...                      see v2_copy.py
 timelines/ID/changes-SEQUENCE            an empty file: segments were stored, by an archiver started before that backup
 timelines/ID/name-HEX                    an empty file: an archiver continued an unnamed timeline under this name
 
@@ -48,6 +49,7 @@ from balsad.balsadm.backup.formats.manifest import Manifest
 from balsad.balsadm.backup.formats.observations import Delay, Observation, Record, parse_record
 from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Timeline, record_file
+from balsad.balsadm.backup.formats.v2_copy import parse_copy
 from balsad.balsadm.backup.targets import Item, Target, put_exclusive, read_record
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
@@ -81,6 +83,7 @@ def load_catalog(archive: Archive) -> Catalog:
     directories = _read_directories(archive, items, [timeline for timeline, _ in records], set(changes_entries))
     distrusted = _distrusted(archive, backups)
     observed, backup_names = _records(items), {backup.name for backup in backups}
+    v2_copies = [copy for item in items if (copy := parse_copy(item.name))]
 
     def with_details(stored: StoredTimeline) -> StoredTimeline:
         """Add what the files below `timelines/` and the backups' verdicts say about a timeline."""
@@ -95,6 +98,7 @@ def load_catalog(archive: Archive) -> Catalog:
             is_record_missing=stored.timeline.sequence not in (0, *record_numbers),
             observations=tuple(record for record in observed[timeline_id] if isinstance(record, Observation)),
             delays=tuple(record for record in observed[timeline_id] if isinstance(record, Delay)),
+            v2_copies=tuple(copy for copy in v2_copies if copy.timeline_id == timeline_id),
             changes_entry=changes_entries.get(timeline_id, 0),
             adopted_name=adopted_names.get(timeline_id, ""),
             start_anchor=anchors.get(timeline_id),

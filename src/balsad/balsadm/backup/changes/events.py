@@ -151,6 +151,18 @@ class DeleteRefused(Failure):
     ID = "delete-refused"
 
 
+@dataclass(frozen=True)
+class V2Failed(Failure):
+    """Changes of the v2 store are not being stored."""
+
+    ID = "v2-failed"
+
+
+@dataclass(frozen=True)
+class V2Resumed(Event):
+    ID = "v2-resumed"
+
+
 # ---- full backups
 
 
@@ -167,6 +179,8 @@ class BackupCause(StrEnum):
     """Users, roles or the authentication switch have changed, which segments do not record."""
     KEY = "key"
     """The encryption keys have changed."""
+    V2 = "v2"
+    """The v2 store is older than the stored one."""
     SCHEDULE = "schedule"
 
 

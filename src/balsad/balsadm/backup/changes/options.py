@@ -53,6 +53,8 @@ class Timings:
     backup_pause_s: float = 60.0
     """The minimum time between two full backups of one timeline: users may change every second."""
     clock_check_s: float = 300.0
+    v2_poll_s: float = 30.0
+    """How often a changed v2 store is stored. The rest of a minute is for reading and uploading it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@ is a file of changes. A *base* is a usable full backup, and a *chain* is a base 
 `reach` returns the chain that gets furthest. *Keys* and *recipients* both mean the public keys for encryption.
 
 The scheduler's thread repeats `_check`. If `backup_cause` finds a backup due, it takes one. Otherwise it verifies the
-newest chain, and applies the retention.
+newest chain, and applies the retention. A second thread stores the changes of the v2 store (v2_copier.py).
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from balsad.balsadm.backup.catalog.store import load_catalog, write_record
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.v2_copier import V2Copier, V2Source
 from balsad.balsadm.backup.formats.anchor import make_anchor
 from balsad.balsadm.backup.formats.damage import DAMAGE, DamageRecords
 from balsad.balsadm.backup.formats.observations import AuthState
@@ -46,11 +47,13 @@ _PURGE_S: Final = 86400.0
 
 @dataclass(frozen=True, slots=True)
 class BackupActions:
-    """Both functions block and raise Problem."""
+    """The functions block and raise Problem."""
 
     take_backup: Callable[[], object]
     verify_chain: Callable[[str], object] | None = None
     """Compares the named full backup with the previous one and the segments between them."""
+    v2: V2Source | None = None
+    """Without it, only the full backups have the v2 store."""
 
 
 def backup_cause(
@@ -134,7 +137,8 @@ class Scheduler:
         """The configured recipients; None until `set_keys` is called."""
         self._saved_keys: frozenset[str] | None = None
         """The recipients of this scheduler's last backup: another host with others must not cause endless backups."""
-        self._is_stopped = False
+        self._stop = threading.Event()
+        self._is_v2_behind = False
         self._is_delete_refused = False
         self._intact_backups: set[str] = set()
         """The backups from before the retention window that need not be read again before segments expire."""
@@ -149,10 +153,19 @@ class Scheduler:
         """May be called more than once."""
         if self._thread.ident is None:
             self._thread.start()
+            if self._actions.v2 is not None:
+                inputs = self._actions.v2, self._archive, self._timeline, self._options, self._now_ms, self._emit
+                copier = V2Copier(*inputs, self._on_v2_setback)
+                threading.Thread(target=copier.run, args=(self._stop,), name="v2-copier", daemon=True).start()
+
+    def _on_v2_setback(self) -> None:
+        """Take a full backup, which decides whether the cluster has left the timeline."""
+        self._is_v2_behind = True
+        self._wake.set()
 
     def stop(self) -> None:
         """Does not wait: a full backup in progress is completed in the background."""
-        self._is_stopped = True
+        self._stop.set()
         self._wake.set()
 
     def wake(self) -> None:
@@ -172,7 +185,7 @@ class Scheduler:
             self._wake.set()
 
     def _run(self) -> None:
-        while not self._is_stopped:
+        while not self._stop.is_set():
             self._wake.clear()
             try:
                 pause_s = self._check_or_replace_timeline()
@@ -248,6 +261,8 @@ class Scheduler:
                 self._needs_backup.set()
         if cause is None and self._needs_backup.is_set():
             cause = BackupCause.KEY
+        if cause is None and self._is_v2_behind:
+            cause = BackupCause.V2
         if cause is not None:
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
@@ -309,7 +324,7 @@ class Scheduler:
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
         """Take a full backup. Returns the time until the next check."""
-        if self._is_stopped:
+        if self._stop.is_set():
             return 0
         started_s, keys = time.monotonic(), self._keys
         self._emit(events.BackupStarted(cause))
@@ -319,7 +334,7 @@ class Scheduler:
         if not new_backups:
             return self._back_off()  # Another process may still be taking it.
         self._emit(events.BackupFinished(new_backups[0].name, new_backups[0].manifest.revision))
-        self._saved_keys = keys
+        self._saved_keys, self._is_v2_behind = keys, False
         self._needs_backup.clear()
         self._retry_s = self._timings.backup_retry_s
         # If the keys have changed during this backup, the next one is due without the usual pause.

@@ -22,6 +22,7 @@ from balsad.balsadm.backup.formats.anchor import Anchor
 from balsad.balsadm.backup.formats.checksummed import checksum_of
 from balsad.balsadm.backup.formats.observations import AuthState, Observation
 from balsad.balsadm.backup.formats.timeline import Timeline
+from balsad.balsadm.backup.formats.v2_copy import Extent, V2Copy
 from balsad.balsadm.base.plain import of_plain
 from balsad.base.small_files import parse_json
 
@@ -86,6 +87,8 @@ class Manifest:
     """The stored file with the keys of the v2 API; None if there were none."""
     v2_index: int | None = None
     """The index of the v2 API at which they were read."""
+    v2_lacks: tuple[str, ...] | None = None
+    """What the backup lacks of the v2 store: "hidden-keys" and "users". With None, a `v2` file lacks both."""
     file: FileFacts
     piece: int
     """Bytes of the file in each part; the last one may have fewer."""
@@ -119,6 +122,18 @@ class Manifest:
     def observation(self) -> Observation:
         auth = None if self.auth_revision is None else AuthState(self.auth_revision, self.auth_enabled)
         return Observation(self.time_ms, self.revision, auth)
+
+    @property
+    def v2_copy(self) -> V2Copy:
+        """What it has of the v2 store."""
+        extent = Extent.WHOLE if self.v2_lacks == () else Extent.LISTED
+        return V2Copy(
+            time_ms=self.time_ms,
+            revision=self.revision,
+            index=self.v2_index or 0,
+            extent=Extent.EMPTY if self.v2 is None else extent,
+            backup=self.name,
+        )
 
     @property
     def cluster(self) -> str:

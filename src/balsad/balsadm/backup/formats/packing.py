@@ -144,3 +144,9 @@ def unpack(data: bytes, steps: Sequence[str], identities: Sequence[Any]) -> byte
         else:
             raise Problem("packed-how", step=step)
     return data
+
+
+def outer_step(data: bytes) -> str:
+    """The last step with which a file was packed, by its magic number; empty if it is not packed."""
+    magic_numbers = ((b"age-encryption.org/v1", AGE), (b"\x28\xb5\x2f\xfd", ZSTD), (b"\x1f\x8b", GZIP))
+    return next((step for magic, step in magic_numbers if data.startswith(magic)), "")

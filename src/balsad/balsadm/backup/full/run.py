@@ -124,6 +124,8 @@ class BackupOutcome:
     v2_keys: int = 0
     v2_error: str = ""
     """Why the keys of the v2 API could not be read."""
+    v2_cause: Problem | None = None
+    """Why they were read through the API, which does not list everything."""
 
     @property
     def is_proven(self) -> bool:
@@ -395,20 +397,25 @@ class BackupRun:
         return manifest
 
     def _add_v2_keys(self, draft: Manifest) -> Manifest:
-        """Store the keys of the v2 API, if the cluster has any. Without them, the snapshot is still worth storing."""
+        """Store the v2 store, if the cluster uses it. Without it, the snapshot is still worth storing."""
         try:
-            if not (listing := self._source.read_v2(draft.member.name)):
+            reading = self._source.read_v2(draft.member.name)
+            if reading is None or not (reading.data or reading.lacks):
+                return draft
+            self._outcome.v2_cause = reading.cause
+            draft = replace(draft, v2_index=reading.index, v2_lacks=reading.lacks)
+            if not reading.data:
                 return draft
             from balsad.balsadm.backup.formats.v2_listing import build_tree
 
-            tree = build_tree(listing)  # their restore test
+            tree = build_tree(reading.data)  # their restore test
         except (V2UnreadableError, ValueError) as error:
             self._outcome.v2_error = str(error)
             return replace(draft, left_out=("v2",))
         self._outcome.v2_keys = tree.key_count
-        data = self._options.packer.pack(listing)
+        data = self._options.packer.pack(reading.data)
         self._archive.write(manifests.v2_part_name(draft.name), data)
-        return replace(draft, v2=_size_and_hash(data), v2_index=tree.listed_index)
+        return replace(draft, v2=_size_and_hash(data))
 
     def _restore_test(self, restore_test: RestoreTest, draft: Manifest, check: Check) -> RestoreTestResult:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""

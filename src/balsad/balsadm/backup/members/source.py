@@ -13,7 +13,7 @@ from balsad.balsadm.backup.formats.manifest import SavedMember
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.members.continuity import has_diverged
 from balsad.balsadm.backup.members.member import read_log_position
-from balsad.balsadm.backup.members.v2_reading import is_v2_behind, read_v2_listing
+from balsad.balsadm.backup.members.v2_reading import V2Reader, V2Reading, is_v2_behind
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
     MemberStatus,
@@ -69,13 +69,13 @@ class SourceMember:
         loop: SmallLoop,
         timeout_s: float,
         tls: SSLContext | None = None,
-        login: tuple[str, str] = ("", ""),
+        v2: V2Reader | None = None,
     ) -> None:
         self._client = client
         self._loop = loop
         self._timeout_s = timeout_s
         self._tls = tls
-        self._login = login
+        self._v2 = v2 or V2Reader(tls)
         self._seen: list[MemberStatus] = []
         """The members as they were last probed."""
         self._alarms: dict[int, str] = {}
@@ -191,12 +191,15 @@ class SourceMember:
             return self._loop.run(has_diverged(self._client, cluster_id, anchor, self._timeout_s))
         return False
 
-    def read_v2(self, member: str) -> bytes | None:
-        """See `read_v2_listing`. This member is asked first. Raises V2UnreadableError, too."""
-        seen = self._seen or self._loop.run(probe_cluster(self._client, self._timeout_s))
-        running = [status for status in seen if status.is_alive and status.name not in self.outvoted]
-        running.sort(key=lambda status: status.name != member)
-        return read_v2_listing([status.endpoint for status in running], self._tls, self._login)
+    def read_v2(self, member: str) -> V2Reading | None:
+        """See `V2Reader.read`. This member is asked first. Raises V2UnreadableError, too."""
+
+        def running(seen: Sequence[MemberStatus] = ()) -> list[MemberStatus]:
+            seen = seen or self._loop.run(probe_cluster(self._client, self._timeout_s))
+            alive = (status for status in seen if status.is_alive and status.name not in self.outvoted)
+            return sorted(alive, key=lambda status: status.name != member)
+
+        return self._v2.read(running(self._seen), running)
 
     def is_v2_behind(self, index: int) -> bool:
         """Whether the members that `choose` has seen are behind a stored index of the v2 API."""

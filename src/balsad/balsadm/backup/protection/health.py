@@ -190,7 +190,7 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
 def _with_overtaken_loss(health: BackupHealth, lost: StoredTimeline) -> BackupHealth:
     """Add `data-lost` for a timeline whose last writes the cluster lacks, although it has reached their revisions."""
     facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
-    if lost.v2_backup is not None and health.revision == lost.reached:
+    if lost.last_v2 is not None and health.revision == lost.reached:
         facts["variant"] = "v2"
     finding = Finding(id="data-lost", about=health.cluster, severity="error", remedy=balsadm("recover"), facts=facts)
     return replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))

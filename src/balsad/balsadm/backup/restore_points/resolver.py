@@ -167,7 +167,7 @@ def _may_lack_v2(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
 
     The catalog cannot compare v2 keys, so only time shows that the new history is the intended one.
     """
-    return earlier.v2_backup is not None and stored.last_time_ms - stored.timeline.started_ms < _V2_DOUBT_MS
+    return earlier.last_v2 is not None and stored.last_time_ms - stored.timeline.started_ms < _V2_DOUBT_MS
 
 
 def _end(history: ClusterHistory, stored: StoredTimeline, request: Request) -> RestorePoint:

@@ -31,6 +31,7 @@ from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.catalog.store import open_for_writing
 from balsad.balsadm.backup.formats.observations import Record
 from balsad.balsadm.backup.formats.segment import Segment
+from balsad.balsadm.backup.formats.v2_copy import V2Copy, best_v2_copy
 from balsad.balsadm.backup.restore_points.by_revision import (
     furthest,
     restored_point,
@@ -217,6 +218,15 @@ def expired_records(stored: StoredTimeline, removed: Collection[Segment], before
     return [record for record in records if record.time_ms < before_ms]
 
 
+def expired_v2_copies(stored: StoredTimeline, before_ms: int) -> list[V2Copy]:
+    """The archiver's copies of the v2 store that no time from `before_ms` on needs, nor the end of the timeline."""
+    earlier = [copy for copy in stored.v2_history() if copy.time_ms <= before_ms]
+    needed = best_v2_copy(earlier)
+    if not stored.backups and stored.last_time_ms < before_ms:
+        needed = None  # A timeline without backups expires as a whole.
+    return [copy for copy in earlier if not copy.backup and copy is not needed]
+
+
 def remove_expired_segments(
     target: Target, history: ClusterHistory, before_ms: int, unreadable: Collection[str] = ()
 ) -> None:
@@ -228,3 +238,5 @@ def remove_expired_segments(
         segments = expired_segments(history, stored, before_ms)
         store.remove(segments)
         store.remove_records(expired_records(stored, segments, before_ms))
+        if files := [copy.file for copy in expired_v2_copies(stored, before_ms)]:
+            target.delete(files)

@@ -301,6 +301,8 @@ class ObjectTarget:
     def _adapts(self, error: Exception) -> bool:
         """Adapt to a store that rejected a request. Returns whether a retry makes sense."""
         text = str(error)
+        if _TRANSIENT_CODE.search(text):
+            return False
         if _WANTS_CHECKSUM.search(text) and "checksum_algorithm" not in self._options:
             self._options["checksum_algorithm"] = "sha256"
         elif ("501 Not Implemented" in text or "If-None-Match" in text) and self.is_exclusive:
@@ -432,6 +434,11 @@ class ObjectTarget:
 _WANTS_CHECKSUM: Final = re.compile(r"400 Bad Request.*(checksum|Content-MD5)", re.DOTALL | re.IGNORECASE)
 _IS_FULL: Final = re.compile(r"QuotaExceeded|storage cap exceeded", re.IGNORECASE)
 _TRANSIENT_STATUSES: Final = ("408", "429", "500", "502", "503", "504")
+_TRANSIENT_CODE: Final = re.compile(
+    r"<Code>(RequestTimeout(Exception)?|IncompleteBody|BadDigest|XAmzContentSHA256Mismatch|Md5Mismatch|OperationAborted"
+    r"|PriorRequestNotComplete|SlowDown|Throttling(Exception)?|RequestThrottled|RequestLimitExceeded)</Code>"
+)
+"""Errors with a status of 4xx that pass: the upload has stalled or was garbled, or the store is busy."""
 _WANTS_VIRTUAL_HOST: Final = re.compile(r"DomainForbidden|virtual.hosted", re.IGNORECASE)
 _STATUS: Final = re.compile(r"status code: (\d+)([ \w-]*)")
 _FAILED_REQUEST: Final = re.compile(r"Error performing [A-Z]+ (\w+://[^/\s]+).*? - (?:HTTP error: )?", re.DOTALL)
@@ -442,6 +449,8 @@ def _is_network_fault(error: BaseException | None) -> bool:
     from obstore.exceptions import GenericError
 
     status = _STATUS.search(str(error))
+    if _TRANSIENT_CODE.search(str(error)):
+        return True
     return isinstance(error, GenericError) and (status is None or status[1] in _TRANSIENT_STATUSES)
 
 

@@ -41,10 +41,10 @@ from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines
 from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cluster.connection import login_of, page_tls
+from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.history.opening.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
-from balsad.balsadm.invocation.archiving import describe_reason
+from balsad.balsadm.invocation.archiving import describe_reason, v2_reader
 from balsad.balsadm.invocation.context import Context
 from balsad.base.go.sizes import humanize_bytes
 from balsad.ctl.console import Exit
@@ -112,8 +112,8 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
     session, spool = context.session, context.backups.spool(archive.target.url)
     try:
         check_new_target(context.output, archive, spool)
-        tls, login = page_tls(session.connection), login_of(session.connection, session.console)
-        source = SourceMember(session.client, session.loop, session.timeout_s, tls, login)
+        v2 = v2_reader(session.connection, session.console)
+        source = SourceMember(session.client, session.loop, session.timeout_s, page_tls(session.connection), v2)
         options = _options(context, once_per_s)
         has_own_key = options.recipients != context.backups.named_recipients()
         # Another host's backup would not honor a key or a member that was chosen for this manual run.
@@ -244,6 +244,9 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     _report_target(context, archive, outcome)
     if manifest.left_out:
         context.output.find("v2-unread", severity="error", about=manifest.name, reason=outcome.v2_error)
+    elif manifest.v2_lacks and (cause := outcome.v2_cause) is not None:
+        reason = context.text.reason(cause.id, cause.facts)
+        context.output.find("v2-listed", about=manifest.name, reason=reason)
     if not context.backups.text("target") and os.path.isdir(archive.target.url):
         remedy = balsadm("backup run", "--target", f"s3://BUCKET/{context.session.connection.name or 'NAME'}")
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)

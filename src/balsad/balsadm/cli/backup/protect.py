@@ -135,6 +135,8 @@ def run(context: Context) -> None:
         is_encrypted=all(AGE in manifest.packed for manifest in manifests),
         key_file=first_policy.text("identity"),
         lacks_v2=any(manifest.left_out for manifest in manifests),
+        has_v2=any(manifest.v2 for manifest in manifests),
+        is_v2_partial=any(manifest.v2_lacks for manifest in manifests),
         has_channels=has_channels,
         partners=[record.host for record in partners],
         second_guard=second_guard,

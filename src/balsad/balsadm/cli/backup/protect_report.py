@@ -46,6 +46,9 @@ class Protection:
     """The file with the key that decrypts the backups; empty if this host has none."""
     lacks_v2: bool = False
     """Whether a backup lacks the cluster's keys of the v2 API."""
+    has_v2: bool = False
+    is_v2_partial: bool = False
+    """Whether the guard has only the API's listing of the v2 store."""
     has_channels: bool = False
     """Whether a notification channel for alerts is configured."""
     partners: Sequence[str] = ()
@@ -62,6 +65,10 @@ def protection_report(protection: Protection) -> Report:
     headline = Headline(Note("protect.done", facts), Color.GOOD)
     if protection.lacks_v2:
         headline = Headline(Note("protect.done-without-v2", facts), Color.WARNING)
+    elif protection.is_v2_partial:
+        headline = Headline(Note("protect.done-v2-listed", facts), Color.WARNING)
+    elif protection.has_v2:
+        headline = Headline(Note("protect.done-with-v2", facts), Color.GOOD)
     encrypted = Note("backup.is-encrypted" if protection.is_encrypted else "backup.is-plain", {})
     rows = [(target.url, encrypted, _retention(target.keep)) for target in protection.targets]
     result: list[Item] = [headline, Table(rows, ("target", "encrypted", "retention"))]
@@ -85,6 +92,8 @@ def unprotected(protection: Protection) -> Iterator[Finding]:
     targets, file = protection.targets, {"path": protection.cluster_file}
     if protection.lacks_v2:
         yield Finding(id="v2-keys", severity="error", remedy=balsadm("backup run"))
+    elif protection.is_v2_partial:
+        yield Finding(id="v2-partial", remedy=balsadm("backup run"))
     yield from protection.findings
     if all(target.is_directory for target in targets):
         yield Finding(id="protect-only-directories", remedy=balsadm("protect", "--copy", "s3://BUCKET/PREFIX"))

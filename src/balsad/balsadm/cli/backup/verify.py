@@ -23,6 +23,7 @@ from balsad.balsadm.backup.catalog.model import ClusterHistory
 from balsad.balsadm.backup.configuration.selection import find_backup, load_history, require_response
 from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
+from balsad.balsadm.backup.verification.full_check import check_v2_copies
 from balsad.balsadm.backup.verification.verify import run_restore_test
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, BackupMissing, Problem
@@ -85,6 +86,7 @@ def _verify_backup(context: Context, name: str) -> None:
             remedy = balsadm("backup show", backup.name)
             context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)
     verify_segments(context, archive, stored)
+    context.output.find_errors(check_v2_copies(archive, stored.v2_copies[:1]))  # the newest
     if name == "latest":
         if is_restore_test or history.damaged_files:  # The verdict or a repair may have changed the catalog.
             history, _ = find_backup(context.backups, archive, name)

@@ -54,6 +54,8 @@ def _limits(targets: Sequence[BackupHealth]) -> Iterator[Item]:
         yield Note("status.needs-key", {})
     if any(map(_left_out, targets)):
         yield Note("status.v2", {})
+    elif any(health.backups and health.backups[0].manifest.v2_lacks for health in targets):
+        yield Note("status.v2-listed", {})
     if any(len(health.periods) > 1 for health in targets):
         yield Brief(Note("status.see-gaps", {}))
 

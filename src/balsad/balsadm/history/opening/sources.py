@@ -62,7 +62,7 @@ from balsad.balsadm.history.opening.reporting import describe_point, record_requ
 from balsad.balsadm.history.opening.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.opening.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
 from balsad.balsadm.history.opening.target_choice import from_best_target
-from balsad.balsadm.history.opening.v2_keys import V2State, read_v2, stored_v2
+from balsad.balsadm.history.opening.v2_keys import StoredV2, V2State, read_v2, report_v2, stored_v2
 from balsad.balsadm.history.writing.lease_rule import time_of_file
 from balsad.balsadm.output.reporter import Reporter
 from balsad.server.env.real import real_env
@@ -517,24 +517,26 @@ def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> I
         request = replace(request, time_ms=int(parse_past_time(when, datetime.now(UTC)).timestamp() * 1000))
     output = sources.output
 
-    def build(source: BackupSource, own: Request) -> tuple[BackupSource, Request, ExactPoint, str]:
+    def build(source: BackupSource, own: Request) -> tuple[BackupSource, Request, ExactPoint, str, StoredV2 | None]:
         """`own` is the request with this target's backup name and timeline."""
         archive = source.archive
         if not source.history.timelines and (snapshots := list_snapshots(archive.target, archive.items)):
             # Copying changes the time of a file, so that is no evidence for which one is the latest.
             raise Problem("only-snapshots", code=USAGE, url=archive.target.url, name=snapshots[0].url)
         record_request(output, replace(own, timeline=request.timeline))
-        return source, own, *files.enter_context(source.built(own))
+        point, path = files.enter_context(source.built(own))
+        v2 = stored_v2(archive, point, own, source.sources.backups.identities()) if own.needs_users else None
+        return source, own, point, path, v2
 
     with ExitStack() as files:
-        source, own, point, path = from_backups(sources, targets, request, build)
+        source, own, point, path, v2 = from_backups(sources, targets, request, build)
         output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
         report_point(output, source.history, own, point)
         description = describe_point(output, own, point)
         if sources.backups.for_copy() is not None:
             description = output.text("restore.source-target", source=description, url=redact(source.history.url))
-        v2 = None
-        if own.needs_users and (v2 := stored_v2(source.archive, point, own, source.sources.backups.identities())):
-            description = output.text("restore.source-v2", source=description, time=time_text(v2.time_ms))
+        if v2 is not None:
+            description = output.text("restore.source-v2", source=description, time=time_text(v2.copy.time_ms))
+            report_v2(output, v2)
         time_s = source.last_current_s(point, own)
         yield OpenedSource(path, point.chain.base.name, description, point, time_s, v2.state if v2 else V2State())

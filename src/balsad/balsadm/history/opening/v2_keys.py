@@ -1,4 +1,4 @@
-"""The keys and accounts of the v2 API in a member's files or in a full backup. No db file or snapshot contains them."""
+"""The keys and accounts of the v2 API in a member's files or in a backup. No db file or snapshot contains them."""
 
 from __future__ import annotations
 
@@ -10,10 +10,14 @@ from typing import Any, NamedTuple
 
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.chain import NO_LIMIT
-from balsad.balsadm.backup.restore_points.outcomes import Request, RestorePoint
+from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
+from balsad.balsadm.backup.formats.v2_copy import Extent, V2Copy, best_v2_copy
+from balsad.balsadm.backup.restore_points.outcomes import Refusal, Request, RestorePoint
+from balsad.balsadm.base.problem import BackupDamaged, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparing.comparison import KeySet, pack_entry
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.output.reporter import Reporter
 from balsad.base.go.timestamps import NS
 from balsad.server.offline.errors import OpsError
 from balsad.server.v2store.node import Node
@@ -103,33 +107,57 @@ def read_v2(data_dir: str) -> V2State:
 
 
 class StoredV2(NamedTuple):
-    """The v2 keys that a full backup holds."""
+    """The v2 store of a restore point."""
 
     state: V2State
-    time_ms: int
-    """Of their full backup."""
+    copy: V2Copy
+    skipped: Sequence[Problem] = ()
+    """The damage of newer copies."""
 
 
 def stored_v2(archive: Archive, point: RestorePoint, request: Request, identities: Sequence[Any]) -> StoredV2 | None:
-    """The keys of the last full backup before a point that could read them; None without any. Raises Problem.
+    """Read the last copy of the v2 store before a point; None if it is empty, or there is none. Raises Problem.
 
-    They change no revision, so that backup can be later than the one from which the point is built.
+    A damaged copy is a Refusal, except for a request of a revision: that does not say which v2 keys are meant.
     """
-    base = point.chain.users_base
-    if request.backup and request.time_ms is None:
+    copies, skipped = _copies_until(point, request), []
+    while (copy := best_v2_copy(copies)) is not None and copy.extent is not Extent.EMPTY:
+        try:
+            tree = read_v2_copy(archive, point.stored, copy, identities, time.time_ns())
+        except BackupDamaged as problem:
+            copies.remove(copy)
+            if copy.backup or not copies:
+                raise
+            if not request.revision:
+                raise Refusal("v2-copy-damaged", point, part=copy.file, url=archive.target.url) from problem
+            skipped.append(problem)
+        else:
+            return StoredV2(V2State(tree.saved), copy, skipped)
+    return StoredV2(V2State(), copy, skipped) if copy is not None and skipped else None
+
+
+def report_v2(output: Reporter, v2: StoredV2) -> None:
+    """Report what a restore lacks of the v2 store."""
+    for problem in v2.skipped:
+        output.find("v2-copy-skipped", about=str(problem.facts["part"]))
+    if v2.copy.extent is Extent.LISTED:
+        output.find("v2-restored-listed")
+
+
+def _copies_until(point: RestorePoint, request: Request) -> list[V2Copy]:
+    """The copies that are no later than a point, the newest first.
+
+    v2 writes change no revision, so a copy can be later than the backup and the segments from which the point is built.
+    """
+    base, until_ms = point.chain.users_base, request.time_ms or NO_LIMIT
+    if request.backup and request.time_ms is None and not request.revision:
         until_ms = base.time_ms
-    else:
-        until_ms = request.time_ms or NO_LIMIT
-    earlier = [
-        backup
-        for backup in point.stored.backups
-        if (backup.is_usable or backup.name == base.name) and not backup.manifest.left_out
-        if backup.manifest.revision <= max(point.revision, base.revision) and backup.manifest.time_ms <= until_ms
-    ]
-    if not earlier or earlier[0].manifest.v2 is None:
-        return None
-    tree = archive.read_v2(earlier[0], identities, time.time_ns())
-    return StoredV2(V2State(tree.saved), earlier[0].manifest.time_ms)
+    until_revision = max(point.revision, base.revision)
+    is_end = not (request.backup or request.revision or request.time_ms) and point.revision >= point.stored.reached
+    if is_end:
+        until_revision = NO_LIMIT  # the last copy may be ahead of the last segment
+    copies = point.stored.v2_history(base.name)
+    return [copy for copy in copies if copy.revision <= until_revision and copy.time_ms <= until_ms]
 
 
 def read_v2_on_host(host: MemberHost) -> V2State:

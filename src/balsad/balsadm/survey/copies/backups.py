@@ -24,6 +24,7 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.catalog.store import newest_anchor
+from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
 from balsad.balsadm.backup.configuration.selection import TargetHistory, load_targets, newest_target
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.formats.anchor import Anchor
@@ -186,7 +187,7 @@ def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
 
 def read_backup_v2_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
     """Read the v2 keys of a timeline that has some, at the index that the cluster had. Raises Problem."""
-    full = backup.point.stored.v2_backup
-    assert full is not None
-    tree = backup.archive.read_v2(full, settings.identities())
+    stored = backup.point.stored
+    assert stored.last_v2 is not None
+    tree = read_v2_copy(backup.archive, stored, stored.last_v2, settings.identities())
     return replace(V2State(tree.saved).key_set(), revision=tree.listed_index)

@@ -125,7 +125,7 @@ class Comparer:
         if client is not None and lacks_v2_writes(search.session, stored):
             screening = replace(screening, has_lost_log_entry=True)
         # Revision 1 means that no v3 key was ever written.
-        is_empty = copy.revision <= 1 and stored.v2_backup is None
+        is_empty = copy.revision <= 1 and stored.last_v2 is None
         if is_empty or not screen.has_sign_of_break(copy, screening, data):
             return copy
         if is_settled(copy, data):
@@ -134,7 +134,7 @@ class Comparer:
         keys = search.or_unknown(lambda: read_backup_keys(search.sources.backups, backup))
         v2_keys = None
         # Without access to the hosts, the v3 keys alone still show a loss.
-        if stored.v2_backup is not None and (copy.revision <= 1 or not isinstance(self.current.v2_keys, Unknown)):
+        if stored.last_v2 is not None and (copy.revision <= 1 or not isinstance(self.current.v2_keys, Unknown)):
             v2_keys = search.or_unknown(lambda: read_backup_v2_keys(search.sources.backups, backup))
         return self._relate_by_keys(copy, keys, screening, v2_keys)
 

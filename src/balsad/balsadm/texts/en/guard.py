@@ -51,6 +51,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.guard-follow": "No changes have been stored since {since}: {reason}",
     "finding.guard-backup": "The scheduled full backup failed: {reason}",
     "finding.guard-verify": "The stored changes failed verification against the newest full backup: {reason}",
+    "finding.guard-v2": "Changes of the v2 keys are not stored: {reason}",
     "finding.guard-drill": "The daily restore test of the newest backup failed: {reason}",
     "finding.guard-config": "The cluster file is invalid. The guard keeps its previous settings, but would fail to restart. {reason}",
     "finding.guard-channel": "Alerts cannot be delivered to the channel {channel}, and are queued: {reason}",

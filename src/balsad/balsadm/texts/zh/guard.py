@@ -51,6 +51,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.guard-follow": "自 {since} 起没有保存任何变更：{reason}",
     "finding.guard-backup": "定时全量备份失败：{reason}",
     "finding.guard-verify": "已保存的变更与最新全量备份的比对未通过：{reason}",
+    "finding.guard-v2": "v2 键的变更未被存储：{reason}",
     "finding.guard-drill": "最新备份的每日恢复测试失败：{reason}",
     "finding.guard-config": "集群文件无效。guard 继续使用之前的配置，但重启将会失败。{reason}",
     "finding.guard-channel": "告警无法送达通知渠道 {channel}，已进入队列：{reason}",
