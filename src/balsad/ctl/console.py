@@ -16,6 +16,9 @@ EXIT_INVALID_INPUT: Final = 3
 EXIT_BAD_FEATURE: Final = 4
 EXIT_INTERRUPTED: Final = 5
 EXIT_BAD_ARGS: Final = 128
+INPUT_BYTES_MAX: Final = 64 << 20
+"""etcd accepts requests of 1.5 MiB by default, and warns of a limit above 10 MiB."""
+_PIECE_BYTES: Final = 64 << 10
 
 
 class Exit(Exception):
@@ -119,8 +122,20 @@ def _write_all(fd: int, data: bytes) -> None:
 
 
 def read_all_stdin() -> bytes:
-    """Everything on standard input."""
-    return sys.stdin.buffer.read()
+    """Everything on standard input. Raises: Failure."""
+    data = bytearray()
+    while piece := sys.stdin.buffer.read(_PIECE_BYTES):
+        data += piece
+        check_input_size(len(data))
+        if len(piece) < _PIECE_BYTES:  # a terminal would wait for a second end of input
+            break
+    return bytes(data)
+
+
+def check_input_size(read_bytes: int) -> None:
+    """Raises: Failure, once more has been read from standard input than a request can hold."""
+    if read_bytes > INPUT_BYTES_MAX:
+        raise Failure(EXIT_INVALID_INPUT, f"standard input is larger than the limit of {INPUT_BYTES_MAX:,} bytes")
 
 
 def leave(console: Console, status: int) -> NoReturn:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from balsad.base.typed_text import tidy_variables
-from balsad.ctl.console import Console, Failure
+from balsad.ctl.console import EXIT_INVALID_INPUT, Console, Failure, read_all_stdin
 from balsad.ctl.password import read_phrase
 from balsad.ctl.typed_lines import TypedLines
 
@@ -148,3 +148,12 @@ def test_a_directory_of_that_very_name_is_meant(tmp_path: Path) -> None:
     tidy_variables(environ, "ETCD_")
 
     assert environ == {"ETCD_DATA_DIR": str(tmp_path / "data\r"), "ETCD_WAL_DIR": str(tmp_path / "wal")}
+
+
+@pytest.mark.parametrize("read", [read_all_stdin, lambda: TypedLines(Console()).next()], ids=["put", "txn"])
+def test_endless_input_is_refused(read: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+    with open("/dev/zero") as zeros:
+        monkeypatch.setattr(sys, "stdin", zeros)
+        with pytest.raises(Failure) as refused:
+            read()
+    assert refused.value.status == EXIT_INVALID_INPUT

@@ -29,7 +29,7 @@ from balsad.ctl.go_text import bytes_of, unquote
 from balsad.ctl.typed_lines import TypedLines
 
 # As in Go's regular expressions, only these characters separate words; a no-break space does not.
-_WORD: Final = re.compile(r""""(?:[^"\\]|\\.)*"|'[^']*'|[^'"\t\n\f\r ][^\t\n\f\r ]*[^'"\t\n\f\r ]?""")
+_WORD: Final = re.compile(r""""(?:[^"\\]|\\.)*+"|'[^']*'|[^'"\t\n\f\r ][^\t\n\f\r ]*[^'"\t\n\f\r ]?""")
 _TARGETS: Final = {
     "ver": "version",
     "version": "version",
@@ -49,11 +49,11 @@ def run(context: Context, args: list[str]) -> None:
     interactive = context.flags.on("interactive")
     _prompt(context.console, interactive, "compares:")
     lines = TypedLines(context.console)
-    compares = [parse_compare(line) for line in _until_blank(lines, "compares")]
+    compares = [parse_compare(line) for line in _section(lines, "compares", interactive)]
     _prompt(context.console, interactive, "success requests (get, put, del):")
-    success = [parse_request(context.console, line) for line in _until_blank(lines, "success requests")]
+    success = [parse_request(context.console, line) for line in _section(lines, "success requests", interactive)]
     _prompt(context.console, interactive, "failure requests (get, put, del):")
-    failure = [parse_request(context.console, line) for line in _until_blank(lines, "failure requests")]
+    failure = [parse_request(context.console, line) for line in _section(lines, "failure requests", interactive)]
     context.printer.txn(context.call(client.kv.txn(compares, success, failure)))
 
 
@@ -63,16 +63,22 @@ def _prompt(console: Console, interactive: bool, text: str) -> None:
         console.flush()
 
 
-def _until_blank(lines: TypedLines, what: str) -> Iterator[str]:
-    """The lines up to the next blank one, each as soon as it is typed."""
-    while True:
-        line = lines.next()
+def _section(lines: TypedLines, what: str, interactive: bool) -> Iterator[str]:
+    """The lines up to the next blank one: each as soon as it is typed, or all once they are within the limits."""
+    read = _until_blank(lines)
+    for line in read if interactive else list(read):
         if line is None:
             raise Failure(EXIT_INVALID_INPUT, f"EOF: the {what} end with a blank line, which is missing")
-        line = trim_space(line)
-        if not line:
+        yield line
+
+
+def _until_blank(lines: TypedLines) -> Iterator[str | None]:
+    """Yield the trimmed lines up to the next blank one, and then None if the input has ended instead."""
+    while (line := lines.next()) is not None:
+        if not (line := trim_space(line)):
             return
         yield line
+    yield None
 
 
 def split_words(line: str) -> list[str]:
@@ -204,7 +210,7 @@ class _Scan:
     def _quoted(self) -> str:
         """Consume a Go string in double quotes or backquotes, and return its value. Raises ValueError."""
         text = self._text = self._text.lstrip(SPACES)
-        match = re.match(r'"(?:[^"\\]|\\.)*"|`[^`]*`', text, re.DOTALL)
+        match = re.match(r'"(?:[^"\\]|\\.)*+"|`[^`]*`', text, re.DOTALL)
         if match is None:
             self._stop()
         self._text = text[match.end() :]

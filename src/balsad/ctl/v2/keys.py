@@ -6,14 +6,13 @@ Source: etcd etcdctl/ctlv2/command/*_command.go, format.go, client/v2/keys.go.
 from __future__ import annotations
 
 import json
-import sys
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from balsad.base.go import json as go_json
 from balsad.base.go.quote import quote_go
-from balsad.ctl.console import EXIT_BAD_ARGS
+from balsad.ctl.console import EXIT_BAD_ARGS, read_all_stdin
 from balsad.ctl.v2.endpoints import FORM, EndpointError, Endpoints, HttpResponse, Request, V2ClientError
 from balsad.ctl.v2.session import Session
 
@@ -108,7 +107,7 @@ def _value(session: Session) -> str:
     if len(session.args) > 1:
         return session.args[1]
     session.console.flush()
-    text = sys.stdin.buffer.read().decode("utf-8", "surrogateescape")
+    text = read_all_stdin().decode("utf-8", "surrogateescape")
     if not text:
         session.fail("value required", EXIT_BAD_ARGS)
     return text
