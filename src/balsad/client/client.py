@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, Type
 from balsad.client.channel import Channel
 from balsad.client.endpoints import Endpoint
 from balsad.client.kv import KV, Key, compare, prefix_end, put_request, to_bytes
+from balsad.client.login import AUTHENTICATE
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -146,8 +147,8 @@ class Client:
 
             self.channel.namespace = Namespace(to_bytes(namespace))
         if user and password:
-            self.channel.authenticate = self._authenticate
-            self.channel.lacks_token = True
+            self.channel.login.fetch = self._fetch_token
+            self.channel.login.is_first_due = True
 
     def _may_use(self, endpoint: str) -> bool:
         return not (self._requires_tls and Endpoint(endpoint).secure is False)
@@ -213,21 +214,19 @@ class Client:
 
     async def connect(self) -> Client:
         """Fetch a token if a user is configured. Raises AuthFailedError, CallTimeoutError."""
-        if self._user and self._password:
-            await self._authenticate(self.channel.deadline(None))
+        await self.channel.login.renew(self.channel.deadline(None))
         return self
 
-    async def _authenticate(self, deadline: float | None) -> None:
+    async def _fetch_token(self, deadline: float | None) -> str:
         """Fetch a token by `deadline`. Without a deadline, wait indefinitely: a watch resumes when a server is back."""
         from balsad.errors import AuthNotEnabledError
 
         left = float("inf") if deadline is None else max(0.0, deadline - self.loop.time())
         timeout = left if self._dial_timeout_s is None else min(left, self._dial_timeout_s)
         try:
-            self.channel.token = await self._request_token(timeout)
+            return await self._request_token(timeout)
         except AuthNotEnabledError:
-            self.channel.token = ""
-        self.channel.lacks_token = False
+            return ""
 
     async def _request_token(self, timeout: float) -> str:
         """Log in. After an earlier login has timed out (`LoginHistory`), fail at once if there is no leader."""
@@ -242,7 +241,7 @@ class Client:
                 if history is not None and error.code == Code.DEADLINE_EXCEEDED:
                     history.has_timed_out = True
                 raise
-        request, path = AuthenticateRequest(name=self._user, password=self._password), "/etcdserverpb.Auth/Authenticate"
+        request, path = AuthenticateRequest(name=self._user, password=self._password), AUTHENTICATE
         deadline = channel.deadline(timeout)
         response = await channel.unary(path, request, AuthenticateResponse, deadline=deadline, require_leader=True)
         history.has_timed_out = False
@@ -274,7 +273,7 @@ class Client:
         )
         # Without a token, some calls, such as Defragment, fail with an error that does not trigger a token refresh.
         client.channel.token = self.channel.token
-        client.channel.lacks_token = self.channel.lacks_token
+        client.channel.login.is_first_due = self.channel.login.is_first_due
         client.channel.login_history = self.channel.login_history
         client.channel.request_bytes_max = self.channel.request_bytes_max
         client.channel.response_bytes_max = self.channel.response_bytes_max
@@ -327,8 +326,7 @@ class Client:
             return 0
         if ttl <= 0:
             raise ValueError(f"ttl must be at least 1, not {ttl}: pass ttl=None for a key that never expires")
-        # Only the lease of the last attempt gets the key.
-        return (await self.lease.grant(ttl, timeout=timeout, retry=True)).ID
+        return (await self.lease.grant(ttl, timeout=timeout)).ID
 
     async def replace(self, key: Key, old: Key, new: Key, *, timeout: float | None = None) -> bool:
         """Set a key if its value is `old`. Returns whether it was set."""
@@ -392,12 +390,6 @@ class Client:
             return current
         self._shared[ttl_s] = opened
         return opened
-
-    def _forget_session(self, session: Session) -> None:
-        """Drop a shared session whose lease the server reported as missing."""
-        if self._shared.get(session.ttl_s) is session:
-            del self._shared[session.ttl_s]
-            session.abandon()
 
     def lock(self, session: Session | Key | None = None, name: Key | None = None, *, ttl: int = 60) -> Lock:
         """A distributed lock: `client.lock("report", ttl=30)`.

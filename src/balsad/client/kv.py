@@ -332,14 +332,16 @@ class KV:
     async def stream(self, request: RangeRequest, *, timeout: float | None = None) -> AsyncIterator[RangeResponse]:
         """`get_stream` for an existing request."""
         deadline = self.channel.stream_deadline(timeout)
-        call = await self.channel.stream("/etcdserverpb.KV/RangeStream", deadline=deadline)
-        namespace = self.channel.namespace
+        path, namespace = "/etcdserverpb.KV/RangeStream", self.channel.namespace
+        if namespace is not None:
+            request = namespace.range(request)
+        call, response = await self.channel.request_stream(path, request, RangeStreamResponse, deadline)
         try:
-            call.send(request if namespace is None else namespace.range(request), last=True)
-            while (response := await call.receive(RangeStreamResponse)) is not None:
+            while response is not None:
                 if namespace is not None:
                     namespace.strip(response.range_response)
                 yield response.range_response
+                response = await call.receive(RangeStreamResponse)
         finally:
             call.cancel()
 

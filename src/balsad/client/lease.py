@@ -4,15 +4,21 @@ One stream keeps all of a client's leases alive. Each is renewed after a third o
 TTL passes without a response. A lease waits in the bucket of the tick at which one of these is due, so a tick visits
 no other lease.
 
+A grant carries an ID that the client has chosen, so it can be sent again after an outage without creating a second
+lease.
+
 Source: etcd client/v3 lease.go.
 """
 
 from __future__ import annotations
 
+import os
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import MutableSequence, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.client.errors import CallTimeoutError, is_passing
 from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
     LeaseGrantRequest,
@@ -26,17 +32,37 @@ from balsad.client.messages import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from balsad.client.resending import RETRY_WAIT_S, Attempts
+from balsad.errors import (
+    Code,
+    LeaseExistError,
+    LeaseNotFoundError,
+    NoLeaderError,
+    NotSupportedForLearnerError,
+    RequestError,
+)
 
 if TYPE_CHECKING:
     from balsad.client.channel import Channel
+    from balsad.client.codec import Message
+    from balsad.client.encoding import M
     from balsad.client.rpc_stream import RpcStream
 
-_KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
+_SERVICE: Final = "/etcdserverpb.Lease/"
+_KEEP_ALIVE_PATH: Final = f"{_SERVICE}LeaseKeepAlive"
 _TICK_S: Final = 0.5
 _RECONNECT_WAIT_S: Final = 0.5
 _FAILOVER_AFTER_S: Final = 1.0
 """A renewal without a response for this long is sent to another member, if there is one."""
 _RESPONSES_MAX: Final = 16
+_ATTEMPT_S: Final = 3.0
+"""Background requests are sent again after this long. etcd would wait 7 s for one that a former leader has lost."""
+_GIVEN_IDS_MAX: Final = 256
+
+
+def _random_id() -> int:
+    """A positive lease ID that no other client will choose."""
+    return int.from_bytes(os.urandom(8), "big") >> 2 | 1 << 62
 
 
 class KeepAlive:
@@ -62,6 +88,7 @@ class KeepAlive:
         """The time of the oldest renewal without a response: the server counts from then on, or from a later time."""
         self._responses: deque[LeaseKeepAliveResponse] = deque(maxlen=_RESPONSES_MAX)
         self._waiters: list[Any] = []
+        self._is_revoked_if_lost = False
 
     @property
     def is_over(self) -> bool:
@@ -70,6 +97,9 @@ class KeepAlive:
 
     def stop(self) -> None:
         """Stop renewing; the lease remains until its TTL expires."""
+        if self._is_revoked_if_lost and not self.ended and self.is_over:
+            # A new leader gives every lease its whole TTL again, during which its keys would block others.
+            self._leases._revoke_eventually(self.id)
         self._leases._forget(self)
         self._end()
 
@@ -128,43 +158,108 @@ class Leases:
         self._by_tick: dict[int, dict[KeepAlive, None]] = {}
         """The keep-alives by the tick (time / _TICK_S) at which they are due. Each bucket is used as an ordered set."""
         self._task: Any = None
+        self._is_closed = False
         self._stream: RpcStream | None = None
+        self._given_ids: deque[int] = deque(maxlen=_GIVEN_IDS_MAX)
+        """The latest IDs that callers gave to `grant`. Unlike a random ID, such a one may be granted again."""
+        self._revocations: dict[int, Any] = {}
+        """The tasks of `_revoke_eventually`, by lease ID."""
 
     async def grant(
-        self, ttl_s: int, lease_id: int = 0, *, timeout: float | None = None, retry: bool = False
+        self, ttl_s: int, lease_id: int = 0, *, timeout: float | None = None, retry: bool | None = None
     ) -> LeaseGrantResponse:
-        """A new lease of at least `ttl_s` seconds; the server picks the id unless one is given.
+        """A new lease of at least `ttl_s` seconds, with a random ID unless one is given. Raises LeaseExistError.
 
-        With `retry` it is sent again if its result is unknown, which can leave an unused lease to expire.
+        If its result is unknown, the request is sent again with the same ID, unless `retry` is False. A given
+        `lease_id` may then turn out to exist, which can also be another client's work. The call raises the first
+        attempt's error in that case, or with `retry=True` LeaseExistError.
         """
-        return await self._channel.call(
-            "Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s, ID=lease_id), LeaseGrantResponse, timeout, repeatable=retry
-        )
+        channel = self._channel
+        deadline, may_repeat = channel.deadline(timeout), retry is not False and channel.attempts_max > 1
+        if lease_id:
+            self._given_ids.append(lease_id)
+        while True:
+            request = LeaseGrantRequest(TTL=ttl_s, ID=lease_id or (_random_id() if may_repeat else 0))
+            unknown: list[RequestError] = []
+            try:
+                return await self._write("LeaseGrant", request, LeaseGrantResponse, deadline, unknown, may_repeat)
+            except LeaseExistError:
+                if not unknown or (lease_id and retry):
+                    raise
+                if lease_id:
+                    raise unknown[0] from None
+            # An earlier attempt has granted it, and part of its TTL has passed since.
+            while True:
+                try:
+                    renewed = await self._renew_once(request.ID, deadline)
+                except NoLeaderError as error:
+                    await channel.pause(_RECONNECT_WAIT_S, deadline, error.text)
+                except LeaseNotFoundError:
+                    break
+                else:
+                    return LeaseGrantResponse(header=renewed.header, ID=request.ID, TTL=renewed.TTL)
 
     async def grant_kept(self, ttl_s: int) -> KeepAlive:
         """Grant a lease and keep it alive."""
-        from balsad.errors import LeaseNotFoundError
-
         clock = self._channel.loop.time
         while True:
             asked_at = clock()
-            granted = await self.grant(ttl_s, retry=True)
+            granted = await self.grant(ttl_s)
             try:
                 while clock() - asked_at > granted.TTL / 3:
                     # The response took so long that much of the TTL may have passed.
                     asked_at = clock()
                     await self.keep_alive_once(granted.ID)
-            except LeaseNotFoundError:
+            except (LeaseNotFoundError, NoLeaderError):
                 continue
             return self._keep(granted.ID, asked_at + granted.TTL)
 
-    async def revoke(self, lease_id: int, *, timeout: float | None = None, retry: bool = False) -> LeaseRevokeResponse:
-        """End a lease and delete its keys. Raises LeaseNotFoundError, with `retry` also if an attempt had ended it."""
-        response = await self._channel.call(
-            "Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease_id), LeaseRevokeResponse, timeout, repeatable=retry
-        )
+    async def revoke(
+        self, lease_id: int, *, timeout: float | None = None, retry: bool | None = None
+    ) -> LeaseRevokeResponse:
+        """End a lease and delete its keys. Raises LeaseNotFoundError.
+
+        If its result is unknown, the request is sent again, unless `retry` is False. For an ID that was given to this
+        client's `grant`, that needs `retry=True`: another client may have granted the same ID again in between.
+        """
+        deadline, request = self._channel.deadline(timeout), LeaseRevokeRequest(ID=lease_id)
+        may_repeat = lease_id not in self._given_ids if retry is None else retry
+        unknown: list[RequestError] = []
+        try:
+            response = await self._write("LeaseRevoke", request, LeaseRevokeResponse, deadline, unknown, may_repeat)
+        except LeaseNotFoundError:
+            if not unknown:
+                raise
+            # An earlier attempt has revoked it, or it has expired since. This read supplies the header.
+            query, path = LeaseTimeToLiveRequest(ID=lease_id), f"{_SERVICE}LeaseTimeToLive"
+            read = await self._channel.unary(path, query, LeaseTimeToLiveResponse, deadline=deadline, repeatable=True)
+            response = LeaseRevokeResponse(header=read.header)
         self._on_lost(lease_id)
         return response
+
+    async def _write(
+        self,
+        method: str,
+        request: Message,
+        kind: type[M],
+        deadline: float | None,
+        unknown: MutableSequence[RequestError],
+        may_repeat: bool,
+    ) -> M:
+        """Send a grant or a revocation until its result is known. `unknown` collects the errors that left it open."""
+        channel = self._channel
+        while True:
+            try:
+                return await channel.unary(_SERVICE + method, request, kind, deadline=deadline)
+            except RequestError as error:
+                if unknown and isinstance(error, CallTimeoutError) and not error.was_sent:
+                    raise channel.timeout_error(f"retried until the timeout: {unknown[-1].text}") from unknown[-1]
+                is_late = deadline is not None and channel.loop.time() >= deadline
+                is_open = is_passing(error) and not isinstance(error, NotSupportedForLearnerError)
+                if is_late or not (may_repeat and is_open) or len(unknown) + 1 >= channel.attempts_max:
+                    raise
+                unknown.append(error)
+            await channel.pause(RETRY_WAIT_S, deadline, unknown[-1].text)
 
     async def time_to_live(
         self, lease_id: int, *, keys: bool = False, timeout: float | None = None
@@ -189,25 +284,28 @@ class Leases:
 
     async def keep_alive_once(self, lease_id: int, *, timeout: float | None = None) -> LeaseKeepAliveResponse:
         """Renew a lease now. Raises LeaseNotFoundError, NoLeaderError."""
-        from balsad.errors import Code, LeaseNotFoundError, NoLeaderError, NotSupportedForLearnerError, RequestError
+        return await self._renew_once(lease_id, self._channel.deadline(timeout))
 
-        deadline, learner_refusals = self._channel.deadline(timeout), 0
+    async def _renew_once(self, lease_id: int, deadline: float | None) -> LeaseKeepAliveResponse:
+        channel, request = self._channel, LeaseKeepAliveRequest(ID=lease_id)
+        failures = learner_refusals = 0
         while True:
-            stream = await self._channel.stream(_KEEP_ALIVE_PATH, deadline=deadline)
             try:
-                stream.send(LeaseKeepAliveRequest(ID=lease_id))
-                response = await stream.receive(LeaseKeepAliveResponse)
+                stream, response = await channel.request_stream(
+                    _KEEP_ALIVE_PATH, request, LeaseKeepAliveResponse, deadline, last=False
+                )
             except RequestError as error:
+                failures += 1
                 if isinstance(error, NotSupportedForLearnerError):
                     learner_refusals += 1
-                has_only_learners = learner_refusals >= max(1, len(self._channel.links))
+                has_only_learners = learner_refusals >= max(1, len(channel.links))
                 is_transient = getattr(error, "status", error.code) in (Code.UNAVAILABLE, Code.INTERNAL)
-                if isinstance(error, NoLeaderError) or has_only_learners or not is_transient:
+                is_final = isinstance(error, NoLeaderError) or has_only_learners or failures >= channel.attempts_max
+                if is_final or not is_transient:
                     raise
-                await sleep(self._channel.loop, _RECONNECT_WAIT_S)
+                await channel.pause(_RECONNECT_WAIT_S, deadline, error.text)
                 continue
-            finally:
-                stream.cancel()
+            stream.cancel()
             if response is None:
                 continue
             if response.TTL <= 0:
@@ -259,12 +357,33 @@ class Leases:
             self._task = None
         for kept in self._all():
             kept.stop()
+        for task in list(self._revocations.values()):
+            task.cancel()
+        self._is_closed = True
 
     def start_over(self) -> None:
         """See `Client.start_over`: the parent keeps renewing its leases, and the child must not end them."""
         for kept in self._all():
             kept.ended = kept.is_foreign = True
         self._kept, self._by_tick, self._task, self._stream = {}, {}, None, None
+        self._revocations = {}
+
+    def _revoke_eventually(self, lease_id: int) -> None:
+        """Revoke a session's lease in the background, as soon as the cluster responds, while the client is open."""
+
+        async def revoke() -> None:
+            while True:
+                try:
+                    await self.revoke(lease_id, timeout=_ATTEMPT_S, retry=True)
+                except RequestError as error:
+                    if is_passing(error):
+                        await sleep(self._channel.loop, RETRY_WAIT_S)
+                        continue
+                del self._revocations[lease_id]
+                return
+
+        if lease_id not in self._revocations and not self._is_closed:
+            self._revocations[lease_id] = self._channel.loop.create_task(revoke())
 
     # ---- the shared stream
 
@@ -273,19 +392,17 @@ class Leases:
         ticker = self._channel.loop.create_task(self._tick())
         try:
             while self._kept:
-                await self._serve_stream()
+                was_token_refused = await self._serve_stream()
                 if self._kept:
-                    await sleep(self._channel.loop, _RECONNECT_WAIT_S)
+                    await sleep(self._channel.loop, RETRY_WAIT_S if was_token_refused else _RECONNECT_WAIT_S)
         finally:
             ticker.cancel()
 
-    async def _serve_stream(self) -> None:
-        """Renew over one stream until it breaks or nothing is left to renew."""
-        from balsad.errors import RequestError
-
+    async def _serve_stream(self) -> bool:
+        """Renew over one stream until it breaks or nothing is left to renew. Returns whether only its token failed."""
         stream: RpcStream | None = None
         try:
-            stream = await self._channel.stream(_KEEP_ALIVE_PATH, require_leader=True)
+            stream = await self._channel.open_stream(_KEEP_ALIVE_PATH, require_leader=True)
             self._stream = stream
             now = self._channel.loop.time()
             for kept in self._all():
@@ -296,14 +413,21 @@ class Leases:
             while self._kept:
                 response = await stream.receive(LeaseKeepAliveResponse)
                 if response is None:
-                    return
+                    break
                 self._on_response(response)
-        except RequestError:
-            return
+        except RequestError as error:
+            self._stream = None
+            # Renewals have no caller to fail: each stream may log in, for as long as a lease lives.
+            login, attempts = self._channel.login, Attempts()
+            if stream is not None and login.may_recover(error.text, attempts):
+                with suppress(RequestError):
+                    await login.recover(error.text, stream.token, attempts, self._channel.deadline(_ATTEMPT_S))
+                    return True
         finally:
             self._stream = None
             if stream is not None:
                 stream.cancel()
+        return False
 
     async def _tick(self) -> None:
         """At each tick, end the expired leases, leave a member that does not respond, and renew the due leases."""

@@ -29,6 +29,8 @@ _USER_AGENT: Final = f"balsad/{__version__}"
 _BACKOFF_BASE_S: Final = 1.0
 _BACKOFF_FACTOR: Final = 1.6
 BACKOFF_MAX_S: Final = 120.0
+_RECONNECT_BACKOFF_MAX_S: Final = 2.0
+"""For an endpoint that has served before: leases and locks depend on noticing its return."""
 _CONNECT_TIMEOUT_S: Final = 20.0
 _ADDRESS_TIMEOUT_S: Final = 3.0
 """The timeout per address of a name that has several, because one host may be down."""
@@ -115,12 +117,12 @@ class Link:
 
     async def _run(self) -> None:
         """Connect again and again: at once after a connection that was ready, otherwise after a growing backoff."""
-        failures = 0
+        backoff_s = _BACKOFF_BASE_S
         while True:
             began = self._loop.time()
             served = await self._connect_once()
             if served:
-                failures = 0
+                backoff_s = _BACKOFF_BASE_S
                 continue
             if self._may_switch and self._speaks_other_mode():
                 # A loopback endpoint without a scheme may or may not use TLS: try the other mode.
@@ -128,8 +130,9 @@ class Link:
                 self._may_switch = False
                 continue
             jitter = 0.8 + 0.4 * self._random()  # 20% either way
-            wait = min(_BACKOFF_BASE_S * _BACKOFF_FACTOR**failures, self._backoff_max_s) * jitter
-            failures += 1
+            wait_max_s = min(self._backoff_max_s, _RECONNECT_BACKOFF_MAX_S) if self.was_ready else self._backoff_max_s
+            wait = min(backoff_s, wait_max_s) * jitter
+            backoff_s = min(backoff_s * _BACKOFF_FACTOR, wait_max_s)
             self.is_resting = True
             self._on_change(self)
             await sleep(self._loop, max(0.0, wait - (self._loop.time() - began)))

@@ -118,5 +118,4 @@ class OwnLock(Lock):
             try:
                 return await super().acquire(blocking=blocking)
             except LeaseExpiredError:
-                # The lock was not held yet, so retry with a new lease.
-                self._client._forget_session(self._session)
+                continue  # The lock was not held yet, so queue again, with a new session if this one is lost.

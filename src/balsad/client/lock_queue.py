@@ -95,6 +95,7 @@ class QueueEntry:
                 self._in_flight -= 1
                 if session.is_borrowed:
                     raise
+                session.abandon()
                 raise LeaseExpiredError from None
             except RequestError as error:
                 was_never_sent = isinstance(error, CallTimeoutError) and not error.was_sent
@@ -102,7 +103,8 @@ class QueueEntry:
                     # This request cannot be applied later.
                     self._in_flight -= 1
                 session.check()
-                if session.is_borrowed or not is_passing(error) or isinstance(error, CallTimeoutError):
+                is_late = deadline is not None and loop.time() >= deadline
+                if session.is_borrowed or not is_passing(error) or is_late:
                     raise
                 await sleep(loop, _PAUSE_S)
                 continue

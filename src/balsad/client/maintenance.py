@@ -94,10 +94,11 @@ class Maintenance:
     async def snapshot(self, *, timeout: float | None = None) -> AsyncIterator[SnapshotResponse]:
         """A member's database in chunks, followed by its SHA-256."""
         deadline = self._channel.stream_deadline(timeout)
-        stream = await self._channel.stream("/etcdserverpb.Maintenance/Snapshot", deadline=deadline)
+        path = "/etcdserverpb.Maintenance/Snapshot"
+        stream, response = await self._channel.request_stream(path, SnapshotRequest(), SnapshotResponse, deadline)
         try:
-            stream.send(SnapshotRequest(), last=True)
-            while (response := await stream.receive(SnapshotResponse)) is not None:
+            while response is not None:
                 yield response
+                response = await stream.receive(SnapshotResponse)
         finally:
             stream.cancel()

@@ -13,6 +13,8 @@ A write is sent again only if it provably had no effect:
 Without a leader etcd would hold a write in `Propose` and end it with DeadlineExceeded. So a write carries `hasleader`,
 and waits in the client instead.
 
+The grant and the revocation of a lease can be checked, so `lease.py` repeats them after the last two kinds as well.
+
 Source: etcd v3rpc/interceptor.go, etcdserver/v3_server.go, raft node.go.
 """
 
@@ -33,6 +35,7 @@ OLD_USERS: Final = "etcdserver: revision of auth store is old"
 NO_USER: Final = "etcdserver: user name is empty"
 LOCAL_SERVICES: Final = ("/etcdserverpb.Maintenance/", "/etcdserverpb.Cluster/")
 """A member without a leader completes some of their calls, and refuses others with a more specific error."""
+RETRY_WAIT_S: Final = 0.025
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
 _PROBE_INTERVAL_S: Final = 0.05
 

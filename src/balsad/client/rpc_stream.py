@@ -23,8 +23,10 @@ _QUEUE_BYTES_MAX: Final = 8 << 20
 class RpcStream:
     """A streaming call. `read` returns None when it ends normally."""
 
-    def __init__(self, loop: Loop, wire: Wire) -> None:
+    def __init__(self, loop: Loop, wire: Wire, token: str = "") -> None:
         self._loop = loop
+        self.token = token
+        """The auth token with which it was opened."""
         self.wire = wire
         self._stream: Stream | None = None
         self._messages: deque[bytes] = deque()

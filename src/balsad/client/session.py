@@ -25,7 +25,8 @@ QUICK_RELEASE_TIMEOUT_S: Final = 0.2
 class Session:
     """Holds a lease while it is open: `async with client.session(ttl_s=10) as session`.
 
-    The lease is lost when no server renewed it for `ttl_s`; all keys that belong to it are deleted then.
+    The lease is lost when no server renewed it for `ttl_s`; all keys that belong to it are deleted then. After an
+    outage, the client revokes a lost lease as soon as the cluster is back.
     """
 
     def __init__(self, client: Client, *, ttl_s: int = TTL_S_DEFAULT) -> None:
@@ -40,6 +41,7 @@ class Session:
     async def open(self) -> Session:
         """Grant the lease and keep it alive."""
         self._kept = await self.client.lease.grant_kept(self.ttl_s)
+        self._kept._is_revoked_if_lost = True
         self.lease_id = self._kept.id
         self._names_issued = 0
         return self
@@ -55,7 +57,7 @@ class Session:
             await self._kept.wait_ended()
 
     async def close(self) -> None:
-        """Revoke the lease, which deletes its keys. If no server responds in time, the lease expires after `ttl_s`.
+        """Revoke the lease, which deletes its keys. If no server responds in time, the client keeps trying.
 
         Raises LeaseExpiredError if the lease was lost before.
         """
@@ -68,14 +70,18 @@ class Session:
                 return
             self._kept.stop()
         timeout_s = QUICK_RELEASE_TIMEOUT_S if was_lost else within_s
+        is_gone = False
         try:
             await self.client.lease.revoke(self.lease_id, timeout=timeout_s, retry=True)
+            is_gone = True
         except LeaseNotFoundError:
-            was_lost = True
+            is_gone = was_lost = True
         except RequestError:
             if not was_lost:
                 raise
         finally:
+            if not is_gone and not self.is_borrowed:
+                self.client.lease._revoke_eventually(self.lease_id)
             tasks, self._tasks = self._tasks, set()
             for task in tasks:
                 task.cancel()

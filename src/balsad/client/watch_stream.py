@@ -40,16 +40,14 @@ from balsad.client.messages import (
     WatchRequest,
     WatchResponse,
 )
+from balsad.client.resending import NO_USER, Attempts
 from balsad.errors import (
-    AuthOldRevisionError,
     Code,
     CompactedError,
-    InvalidAuthTokenError,
     NoLeaderError,
     NotSupportedForLearnerError,
     PermissionDeniedError,
     RequestError,
-    UserEmptyError,
 )
 
 if TYPE_CHECKING:
@@ -61,7 +59,6 @@ _NO_ID: Final = -1
 _RECONNECT_WAIT_S: Final = 0.05
 _TOKEN_MIN_S: Final = 1.0
 """A token issued this recently cannot have expired."""
-_LOGINS_MAX: Final = 20
 _QUEUE_BYTES_MAX: Final = 16 << 20
 
 
@@ -177,6 +174,12 @@ class WatchState:
         creation, self._creation = self._creation, None
         wake(creation)
 
+    def _fail_creation(self, error: RequestError) -> None:
+        """Raise the error in `wait_created`, if that is waiting. A watch that has begun is not affected."""
+        creation, self._creation = self._creation, None
+        if creation is not None and not creation.done():
+            creation.set_exception(error)
+
     def _end(self) -> None:
         """Mark the watch as ended, and wake its waiters. Queued responses can still be read."""
         self._ended = True
@@ -231,9 +234,10 @@ class WatchStream:
         self._canceling: set[int] = set()  # watch IDs whose cancel request has no response yet
         self._call: RpcStream | None = None
         self._opened_at = 0.0
-        self._is_token_old = False  # ends the stream, so that the next one has a new token
-        self._logins = 0
-        """New tokens since the last watch was accepted."""
+        self._token = ""  # of the latest stream
+        self._token_refusal: str | None = None  # the error text with which a member has refused that token
+        self._attempts = Attempts()
+        """Counts the refused tokens since the last watch was accepted."""
         self._learners = 0
         """Learners that have rejected the stream since then."""
         self._task: Any = None
@@ -342,6 +346,9 @@ class WatchStream:
                         self._queued.clear()
                         self._asked = None
                         return
+                    if not self._channel.waits_for_connection and self._token_refusal is None:
+                        for watcher in self._all():
+                            watcher._fail_creation(error)
                 await sleep(self._channel.loop, _RECONNECT_WAIT_S)
         finally:
             self._call = None
@@ -352,38 +359,32 @@ class WatchStream:
             # Another endpoint may be a voter.
             self._learners += 1
             return self._learners < len(self._channel.links)
-        # Each stream begins with a new token.
-        return (
-            is_passing(error) or getattr(error, "status", error.code) == Code.INTERNAL or self._needs_new_token(error)
-        )
+        if is_passing(error) or getattr(error, "status", error.code) == Code.INTERNAL:
+            return True
+        return self._record_token_refusal(error)
 
-    def _needs_new_token(self, error: RequestError) -> bool:
-        """Whether the token caused the error: it expired while the stream was open, or predates a change of users.
-
-        Older members report this as a permission error, too.
-
-        Each call counts as a login. Resetting `token_at` makes the next stream fetch a token even if the last one is
-        recent.
-        """
-        if self._channel.authenticate is None or self._logins > _LOGINS_MAX:
+    def _record_token_refusal(self, error: RequestError) -> bool:
+        """Return whether a new token may fix the error. If so, the stream ends, and the next one recovers first."""
+        text = error.text
+        if isinstance(error, PermissionDeniedError) and self._channel.loop.time() - self._opened_at > _TOKEN_MIN_S:
+            text = NO_USER  # older members report a token that expired while the stream was open in this way
+        if not self._channel.login.may_recover(text, self._attempts):
             return False
-        self._logins += 1
-        if not isinstance(error, InvalidAuthTokenError):
-            self._channel.token_at = -1.0
-        is_old = self._channel.loop.time() - self._opened_at > _TOKEN_MIN_S
-        if isinstance(error, PermissionDeniedError):
-            return is_old
-        return isinstance(error, InvalidAuthTokenError | AuthOldRevisionError | UserEmptyError)
+        self._token_refusal = text
+        return True
 
     async def _serve_stream(self) -> None:
         """Open the stream, create every watcher, and deliver events until it fails. Raises RequestError."""
+        refusal, self._token_refusal = self._token_refusal, None
+        if refusal is not None:
+            await self._channel.login.recover(refusal, self._token, self._attempts, None)
         call = await self._channel.stream(_PATH, require_leader=self._require_leader)
-        self._opened_at, self._is_token_old = self._channel.loop.time(), False
+        self._opened_at, self._token = self._channel.loop.time(), call.token
         self._requeue_watchers()
         self._call = call
         try:
             self._send_next()
-            while not self._is_token_old:
+            while self._token_refusal is None:
                 data = await call.read()
                 if data is None:
                     return
@@ -454,9 +455,9 @@ class WatchStream:
             is_refused = response.watch_id == _NO_ID or (response.canceled and response.cancel_reason)
             if is_refused:
                 error = error_of_reason(response.cancel_reason)
-                if self._needs_new_token(error):
+                if self._record_token_refusal(error):
                     # The next stream creates this watcher first.
-                    self._is_token_old, self._asked = True, watcher
+                    self._asked = watcher
                     if not watcher._next_revision and response.header.revision:
                         # "From now on" refers to the time of the first request.
                         watcher._next_revision = response.header.revision + 1
@@ -465,7 +466,7 @@ class WatchStream:
             elif watcher._ended:
                 self._cancel_id(response.watch_id)
             else:
-                self._logins = self._learners = 0
+                self._attempts.logins = self._learners = 0
                 watcher._created(response.watch_id)
                 self._watchers[watcher.id] = watcher
                 if not watcher._next_revision:

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import IO, Any, Final
 
 from balsad.client import messages as m
-from balsad.client import sync
 from balsad.client.kv import Key, Operation, delete_request, operation, put_request, to_bytes
 from balsad.client.tls import client_context
 from balsad.errors import LeaseNotFoundError
@@ -76,8 +75,10 @@ class EtcdTokenCallCredentials:
 class Etcd3Client:
     """A client of one server. Threads can share it, and it keeps working in forked processes.
 
-    timeout: seconds that a call may take. Without it a server that can be reached may take any time, and one that
-        cannot raises ConnectionFailedError after 5 s at most.
+    As in python-etcd3, a call is sent once. It raises ConnectionFailedError as soon as the server cannot be reached,
+    the connection is lost, or the server gives up for lack of a quorum.
+
+    timeout: seconds that a call may take, then ConnectionTimeoutError.
     ca_cert, cert_cert, cert_key: files in PEM form.
     """
 
@@ -106,14 +107,15 @@ class Etcd3Client:
         )
         self.kvstub: Any = etcdrpc.KVStub(self._client)
         self.maintenancestub: Any = etcdrpc.MaintenanceStub(self._client)
-        self.watcher: Any = Watcher(self._client, timeout)
+        self.watcher: Any = Watcher(self._client)
         self.transactions = transactions.Transactions()
         self.call_credentials: EtcdTokenCallCredentials | None = None
         self.metadata: tuple[tuple[str, str], ...] | None = None
         if user is not None and password is not None:
-            with translating():
+            with translating(as_grpc=True):
                 request = m.AuthenticateRequest(name=user, password=password)
                 token = etcdrpc.AuthStub(self._client).Authenticate(request, timeout).token
+            self._client._inner.channel.token = token
             self.call_credentials = EtcdTokenCallCredentials(token)
             self.metadata = (("token", token),)
 
@@ -127,11 +129,6 @@ class Etcd3Client:
 
     def __exit__(self, *_exc: object) -> None:
         self.close()
-
-    def _ready(self) -> sync.Client:
-        """Raises RpcError if the server cannot be reached."""
-        etcdrpc.connect(self._client, self.timeout)
-        return self._client
 
     # ---- reading
 
@@ -384,25 +381,25 @@ class Etcd3Client:
     def lease(self, ttl: int, lease_id: int | None = None) -> Lease:
         """A new lease of at least `ttl` seconds."""
         with translating():
-            granted = self._ready().lease.grant(ttl, lease_id or 0)
+            granted = self._client.lease.grant(ttl, lease_id or 0)
         return Lease(granted.ID, granted.TTL, self)
 
     def revoke_lease(self, lease_id: int) -> None:
         with translating():
-            self._ready().lease.revoke(lease_id)
+            self._client.lease.revoke(lease_id)
 
     def refresh_lease(self, lease_id: int) -> Iterator[m.LeaseKeepAliveResponse]:
         """Renew a lease; yields one response, whose TTL is 0 if the lease has expired."""
         with translating():
             try:
-                response = self._ready().lease.keep_alive_once(lease_id)
+                response = self._client.lease.keep_alive_once(lease_id)
             except LeaseNotFoundError:
                 response = m.LeaseKeepAliveResponse(ID=lease_id)
         yield response
 
     def get_lease_info(self, lease_id: int) -> m.LeaseTimeToLiveResponse:
         with translating():
-            return self._ready().lease.time_to_live(lease_id, keys=True)
+            return self._client.lease.time_to_live(lease_id, keys=True)
 
     def lock(self, name: str, ttl: int = 60) -> Lock:
         """A lock that lasts `ttl` seconds unless it is refreshed."""
@@ -412,15 +409,15 @@ class Etcd3Client:
 
     def add_member(self, urls: Sequence[str]) -> Member:
         with translating():
-            return self._member((self._ready().cluster.add(urls)).member)
+            return self._member((self._client.cluster.add(urls)).member)
 
     def remove_member(self, member_id: int) -> None:
         with translating():
-            self._ready().cluster.remove(member_id)
+            self._client.cluster.remove(member_id)
 
     def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
         with translating():
-            self._ready().cluster.update(member_id, peer_urls)
+            self._client.cluster.update(member_id, peer_urls)
 
     def _member(self, member: m.Member | None) -> Member:
         member = member or m.Member()
@@ -428,9 +425,9 @@ class Etcd3Client:
 
     @property
     def members(self) -> Iterator[Member]:
-        with translating():
+        with translating(as_grpc=True):
             # Like python-etcd3's request, this works without a quorum.
-            members = self._ready().cluster.members(linearizable=False).members
+            members = self._client.cluster.members(linearizable=False).members
         return (self._member(member) for member in members)
 
     # ---- maintenance
@@ -438,7 +435,7 @@ class Etcd3Client:
     def status(self) -> Status:
         """The state of the server."""
         with translating():
-            response = self._ready().maintenance.status()
+            response = self._client.maintenance.status()
         leader = next((member for member in self.members if member.id == response.leader), None)
         return Status(response.version, response.dbSize, leader, response.raftIndex, response.raftTerm)
 
@@ -449,12 +446,12 @@ class Etcd3Client:
 
     def defragment(self) -> None:
         with translating():
-            self._ready().maintenance.defragment()
+            self._client.maintenance.defragment()
 
     def hash(self) -> int:
         """The hash of all keys, equal on members with equal keys."""
         with translating():
-            return self._ready().maintenance.hash_kv().hash
+            return self._client.maintenance.hash_kv().hash
 
     def _alarm(self, action: int, member_id: int, alarm_type: str) -> list[Alarm]:
         if alarm_type not in _ALARMS:
@@ -477,7 +474,7 @@ class Etcd3Client:
     def snapshot(self, file_obj: IO[bytes]) -> None:
         """Write a snapshot of the database into a file."""
         with translating():
-            for part in self._ready().maintenance.snapshot():
+            for part in self._client.maintenance.snapshot(timeout=self.timeout):
                 file_obj.write(part.blob)
 
 

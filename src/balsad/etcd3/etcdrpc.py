@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client.codec import Message
 from balsad.client.encoding import M
-from balsad.client.errors import RpcError
 from balsad.client.messages import *  # noqa: F403
 from balsad.client.messages import (
     ALARM_CORRUPT,
@@ -30,8 +29,6 @@ if TYPE_CHECKING:
 NONE: Final = ALARM_NONE
 NOSPACE: Final = ALARM_NOSPACE
 CORRUPT: Final = ALARM_CORRUPT
-_CONNECT_S: Final = 5.0
-_UNAVAILABLE: Final = 14
 
 
 class KVStub:
@@ -41,7 +38,6 @@ class KVStub:
         self._client = client
 
     def _do(self, request: Any, timeout: float | None) -> Any:
-        connect(self._client, timeout)
         return self._client.kv.do(request, timeout=timeout)
 
     def Range(self, request: RangeRequest, timeout: float | None = None, **_options: object) -> Any:
@@ -59,7 +55,6 @@ class KVStub:
     def Compact(
         self, request: CompactionRequest, timeout: float | None = None, **_options: object
     ) -> CompactionResponse:
-        connect(self._client, timeout)
         return self._client.kv.compact(request.revision, physical=request.physical, timeout=timeout)
 
 
@@ -86,17 +81,6 @@ class AuthStub:
 
 
 def _call(client: Client, name: str, request: Message, response: type[M], timeout: float | None) -> M:
-    connect(client, timeout)
     channel = client._inner.channel
     call = channel.unary(f"/etcdserverpb.{name}", request, response, deadline=channel.deadline(timeout))
     return client._runner.run(call)
-
-
-def connect(client: Client, timeout: float | None) -> None:
-    """Raises RpcError if no server can be reached, as grpcio does; balsad's client alone would wait for one."""
-    channel, runner = client._inner.channel, client._runner
-    if channel.is_ready:
-        return
-    deadline = runner.loop.time() + (_CONNECT_S if timeout is None else min(timeout, _CONNECT_S))
-    if runner.run(channel.wire(deadline)) is None:
-        raise RpcError(_UNAVAILABLE, f"no connection to {', '.join(channel.endpoints)}")

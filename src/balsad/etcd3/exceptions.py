@@ -74,22 +74,27 @@ _BY_CODE: Final[dict[int, type[Etcd3Exception]]] = {
     13: InternalServerError,  # INTERNAL
     14: ConnectionFailedError,  # UNAVAILABLE
 }
+_AS_GRPC: Final = {status: type(kind.__name__, (RpcError, kind), {}) for status, kind in _BY_CODE.items()}
+"""For the calls whose errors python-etcd3 leaves as grpcio raised them. Handlers of either kind catch these."""
 
 
-def translated(error: RequestError) -> Exception:
-    """An error of balsad's client as python-etcd3 raises it."""
+def translated(error: RequestError, *, as_grpc: bool = False) -> Exception:
+    """An error of balsad's client as python-etcd3 raises it. `as_grpc`: it is an `RpcError` in any case."""
     status = int(getattr(error, "status", error.code))
+    if as_grpc:
+        raw: Exception = _AS_GRPC.get(status, RpcError)(status, str(error))
+        return raw
     kind = _BY_CODE.get(status)
     return kind(str(error)) if kind is not None else RpcError(status, str(error))
 
 
 @contextmanager
-def translating() -> Iterator[None]:
+def translating(*, as_grpc: bool = False) -> Iterator[None]:
     """Raise python-etcd3's exceptions for what the block raises."""
     try:
         yield
     except RequestError as error:
-        raise translated(error) from error
+        raise translated(error, as_grpc=as_grpc) from error
     except _Base as error:
         # A program may have replaced our stub with one from grpcio.
         code = getattr(error, "code", None)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import warnings
 from collections.abc import Iterable, Mapping
 from ssl import SSLContext
-from typing import Any
+from typing import Any, Final
 
 from balsad.client import sync
 
 GrpcOptions = Iterable[tuple[str, Any]] | Mapping[str, Any] | None
+_KEEPALIVE_TIMEOUT_S: Final = 60.0
+"""python-etcd3 sends no pings, so its calls outlast a server's pause. Watches must still notice a dead connection."""
 
 
 def create_client(
@@ -18,6 +20,7 @@ def create_client(
     """A client with the options that have an equivalent; a warning names the others."""
     options = dict(grpc_options or ())
     settings: dict[str, Any] = {"server_name": options.pop("grpc.ssl_target_name_override", "")}
+    settings["keepalive_timeout_s"] = _KEEPALIVE_TIMEOUT_S
     for name in ("keepalive_time", "keepalive_timeout"):
         if f"grpc.{name}_ms" in options:
             settings[f"{name}_s"] = int(options.pop(f"grpc.{name}_ms")) / 1000
@@ -31,4 +34,5 @@ def create_client(
     client = sync.Client([address], tls=tls, timeout=timeout, user=user, password=password, **settings)
     channel = client._inner.channel
     channel.request_bytes_max, channel.response_bytes_max = request_bytes_max, response_bytes_max
+    channel.fail_fast()
     return client

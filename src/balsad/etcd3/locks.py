@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from balsad.etcd3.leases import Lease
 
 LOCK_PREFIX: Final = "/locks/"
+_WATCH_S: Final = 1.0
 
 
 class Lock:
@@ -51,17 +52,26 @@ class Lock:
                 self.lease = lease
                 return True
             lease.revoke()
-            left = None if ends_at is None else ends_at - monotonic()
-            if left is not None and left <= 0:
+            if ends_at is not None and monotonic() >= ends_at:
                 return False
             _holder_uuid, held = responses[0][0]  # the one key that the failure branch has read
+            self._wait_for_deletion(held.mod_revision, ends_at)
+
+    def _wait_for_deletion(self, revision: int, ends_at: float | None) -> None:
+        """Wait until the holder's key of this revision may be gone, or the time is up.
+
+        A running watch would outlast its server, so it is started again every second, which raises without one.
+        """
+        while (left_s := _WATCH_S if ends_at is None else min(_WATCH_S, ends_at - monotonic())) > 0:
             try:
-                # Watch from the holder's own revision, so that no deletion is missed.
-                client.watch_once_response(
-                    self.key, left, start_revision=held.mod_revision + 1, filters=[WatchCreateRequest.NOPUT]
+                self.etcd_client.watch_once_response(
+                    self.key, left_s, start_revision=revision + 1, filters=[WatchCreateRequest.NOPUT]
                 )
-            except (exceptions.WatchTimedOut, exceptions.RevisionCompactedError):
+            except exceptions.WatchTimedOut:
                 continue
+            except exceptions.RevisionCompactedError:
+                pass
+            return
 
     def release(self) -> bool:
         """Release the lock. Returns whether it was held until now."""

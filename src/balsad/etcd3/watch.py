@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from balsad.client.errors import CallTimeoutError
 from balsad.errors import CompactedError, RequestError
-from balsad.etcd3 import etcdrpc, exceptions
+from balsad.etcd3 import exceptions
 from balsad.etcd3.events import Event, new_event
 
 if TYPE_CHECKING:
@@ -33,9 +33,8 @@ class WatchResponse:
 class Watcher:
     """All watches of a client, by the numbers that `add_callback` gives."""
 
-    def __init__(self, client: sync.Client, timeout: float | None) -> None:
+    def __init__(self, client: sync.Client) -> None:
         self._client = client
-        self._timeout = timeout
         self._numbers = itertools.count(1)
         self._watches: dict[int, sync.Watcher] = {}
 
@@ -50,7 +49,6 @@ class Watcher:
         prev_kv: bool = False,
     ) -> int:
         """Returns once the server has created the watch. Raises WatchTimedOut after the client's `timeout`."""
-        etcdrpc.connect(self._client, self._timeout)
         try:
             watcher = self._client.watch.watch(
                 key,

@@ -24,8 +24,11 @@ from balsad.errors import (
     AuthFailedError,
     EmptyKeyError,
     LeaderChangedError,
+    LeaseExistError,
+    LeaseNotFoundError,
     NotSupportedForLearnerError,
     PermissionDeniedError,
+    RequestError,
 )
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.waiting import TIMEOUT_S
@@ -202,8 +205,8 @@ CHANGES: dict[str, Callable[[Client], Coroutine[Any, Any, Any]]] = {
     "Put": lambda client: client.kv.put("k"),
     "DeleteRange": lambda client: client.kv.delete("k"),
     "Txn": lambda client: client.replace("k", "old", "new"),
-    "LeaseGrant": lambda client: client.lease.grant(5),
-    "LeaseRevoke": lambda client: client.lease.revoke(1),
+    "LeaseGrant": lambda client: client.lease.grant(5, retry=False),
+    "LeaseRevoke": lambda client: client.lease.revoke(1, retry=False),
     "UserAdd": lambda client: client.auth.user_add("user", "password"),
     "MemberRemove": lambda client: client.cluster.remove(1),
     "MoveLeader": lambda client: client.maintenance.move_leader(1),
@@ -224,6 +227,62 @@ def test_a_change_with_an_unknown_result_is_sent_once(server: Server, run: Run, 
 
     run(main)
     assert server.calls == list(CHANGES)
+
+
+def lose_first_responses(server: Server) -> set[int]:
+    """Serve leases. The first grant and revocation of each ID is applied, but ends with a timeout."""
+    leases: set[int] = set()
+
+    def grant(request: bytes, context: grpc.ServicerContext) -> bytes:
+        lease_id = rpc.LeaseGrantRequest.FromString(request).ID
+        if lease_id in leases:
+            refuse(context, grpc.StatusCode.FAILED_PRECONDITION, "etcdserver: lease already exists")
+        leases.add(lease_id)
+        return refuse(context, grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
+
+    def revoke(request: bytes, context: grpc.ServicerContext) -> bytes:
+        lease_id = rpc.LeaseRevokeRequest.FromString(request).ID
+        if lease_id not in leases:
+            refuse(context, grpc.StatusCode.NOT_FOUND, "etcdserver: requested lease not found")
+        leases.remove(lease_id)
+        return refuse(context, grpc.StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded")
+
+    server.on["LeaseGrant"], server.on["LeaseRevoke"] = grant, revoke
+    renewed = rpc.LeaseKeepAliveResponse(TTL=5).SerializeToString()
+    server.on["LeaseKeepAlive"] = lambda requests, _c: (renewed for _ in requests)
+    server.on["LeaseTimeToLive"] = lambda _r, _c: rpc.LeaseTimeToLiveResponse(TTL=-1).SerializeToString()
+    return leases
+
+
+def test_a_grant_and_a_revocation_whose_responses_are_lost_succeed_once(server: Server, run: Run) -> None:
+    leases = lose_first_responses(server)
+
+    async def main(loop: Any) -> None:
+        async with Client([server.address], loop=loop, timeout=TIMEOUT_S) as client:
+            granted = await client.lease.grant(5)
+            assert (leases, granted.TTL) == ({granted.ID}, 5)
+            await client.lease.revoke(granted.ID)
+            assert leases == set()
+            with pytest.raises(LeaseNotFoundError):
+                await client.lease.revoke(granted.ID)
+
+    run(main)
+
+
+def test_a_lease_with_a_given_id_may_be_another_clients_so_its_result_stays_unknown(server: Server, run: Run) -> None:
+    lose_first_responses(server)
+
+    async def main(loop: Any) -> None:
+        async with Client([server.address], loop=loop, timeout=TIMEOUT_S) as client:
+            with pytest.raises(RequestError, match="request timed out"):
+                await client.lease.grant(5, 7)
+            with pytest.raises(CallTimeoutError):
+                await client.lease.revoke(7)
+            with pytest.raises(LeaseExistError):
+                await client.lease.grant(5, 8, retry=True)
+
+    run(main)
+    assert server.calls.count("LeaseRevoke") == 1
 
 
 def test_a_write_goes_to_the_member_that_has_a_leader(server: Server, run: Run) -> None:

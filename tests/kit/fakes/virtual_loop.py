@@ -8,6 +8,7 @@ from typing import Any
 
 from balsad.client.channel import Channel
 from balsad.client.codec import Message
+from balsad.client.login import Login
 from balsad.client.loops import SmallLoop
 
 
@@ -88,13 +89,17 @@ class FakeChannel:
     """Opens streams that the test answers, one after the other."""
 
     namespace = None
+    attempts_max = Channel.attempts_max
+    waits_for_connection = True
     stream_deadline = Channel.stream_deadline
+    request_stream = Channel.request_stream
+    pause = Channel.pause
 
     def __init__(self) -> None:
         self.loop = VirtualLoop()
         self.streams: list[FakeStream] = []
         self.require_leader: list[bool] = []
-        self.authenticate: Any = None
+        self.login = Login(self)
         self.links: list[Any] = [None]
 
     def leave(self, _stream: FakeStream) -> bool:
@@ -106,6 +111,9 @@ class FakeChannel:
     async def stream(self, _path: str, *, deadline: float | None = None, require_leader: bool = False) -> FakeStream:
         del deadline
         stream = FakeStream(self.loop)
+        stream.token = self.login.token
         self.streams.append(stream)
         self.require_leader.append(require_leader)
         return stream
+
+    open_stream = stream

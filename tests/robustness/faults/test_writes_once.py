@@ -1,19 +1,25 @@
-"""Clients write while members lose and regain the quorum. No write is applied twice or, if acknowledged, lost."""
+"""Clients write while members lose and regain the quorum. No write is applied twice or, if acknowledged, lost.
+
+Leases, locks, elections and watches of a user with a valid password outlast the same outages, and restarts.
+"""
 
 import asyncio
 import os
 import random
 import signal
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 
 import pytest
 
+from balsad import etcd3
 from balsad.client import CallTimeoutError, Client, RequestError, sync
+from balsad.client.errors import is_passing
 from balsad.errors import DeadlineExceededError
 from balsad.server.config.server_config import ServerConfig
 from balsad.server.core.log import driver
-from balsad.testing import Cluster
+from balsad.testing import Cluster, Member
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import real
 from tests.kit.waiting import TIMEOUT_S, wait_until
@@ -85,11 +91,83 @@ class Writers:
             assert acknowledged <= int(counters[key]) <= acknowledged + self.unknown_increments[key]
 
 
+class Holders:
+    """Tasks that use leases, a lock, an election and a watch. Any error that they do not expect fails the test."""
+
+    TTL_S = 3600
+
+    def __init__(self, seed):
+        self.random = random.Random(seed)
+        self.is_running = True
+        self.rounds = Counter()
+        self.granted = set()
+        self.kept_leases = set()
+        self.fencing_tokens = []
+
+    async def repeat(self, name, step, client):
+        while self.is_running:
+            await step(client)
+            self.rounds[name] += 1
+            await asyncio.sleep(self.random.uniform(0, 0.05))
+
+    async def use_lease(self, client):
+        lease_id = (await client.lease.grant(self.TTL_S)).ID
+        self.granted.add(lease_id)
+        try:
+            await client.lease.keep_alive_once(lease_id)
+        except RequestError as error:
+            assert is_passing(error)
+        if self.random.random() < 0.2:
+            self.kept_leases.add(lease_id)
+        else:
+            await client.lease.revoke(lease_id)
+
+    async def use_lock(self, client):
+        async with client.lock("lock", ttl=self.TTL_S + 1) as lock:
+            self.fencing_tokens.append(lock.revision)
+
+    async def use_election(self, client):
+        async with client.session(ttl_s=self.TTL_S + 1) as session:
+            await client.election(session, "election").campaign("me")
+
+    async def use_watch(self, client):
+        async with client.watch("lock/", prefix=True) as changes:
+            await self.use_lock(client)
+            await anext(changes)
+
+    async def make_progress(self, names):
+        before = self.rounds.copy()
+        async with asyncio.timeout(TIMEOUT_S):
+            while any(self.rounds[name] < before[name] + 2 for name in names):
+                await asyncio.sleep(0.02)
+
+    async def run(self, endpoints, outages):
+        steps = [*[self.use_lease] * 6, self.use_lock, self.use_election, self.use_watch]
+        async with Client(endpoints, user="root", password="secret", timeout=TIMEOUT_S) as client:
+            async with asyncio.TaskGroup() as tasks:
+                for name, step in enumerate(steps):
+                    tasks.create_task(self.repeat(name, step, client))
+                for outage in outages:
+                    await self.make_progress(range(len(steps)))
+                    await outage()
+                await self.make_progress(range(len(steps)))
+                self.is_running = False
+            leases = [await client.lease.time_to_live(lease.ID) for lease in (await client.lease.list()).leases]
+
+        # A late attempt may grant a lease again after its revocation, but never under another ID.
+        assert self.kept_leases <= {lease.ID for lease in leases if lease.grantedTTL == self.TTL_S} <= self.granted
+        assert self.fencing_tokens == sorted(set(self.fencing_tokens))
+
+
 @pytest.fixture
-def members(monkeypatch):
-    """Members with a short request timeout, which ends as it can in etcd's `Propose`: although raft has the entry."""
+def short_request_timeout(monkeypatch):
+    """A short request timeout, which ends as it can in etcd's `Propose`: although raft has the entry."""
     monkeypatch.setattr(ServerConfig, "request_timeout_s", property(lambda _config: 0.25))
     monkeypatch.setattr(driver, "why_late", lambda *_facts: DeadlineExceededError("context deadline exceeded"))
+
+
+@pytest.fixture
+def members(short_request_timeout):
     with Cluster(3) as running:
         yield running
 
@@ -109,6 +187,82 @@ def test_writes_are_applied_once_across_outages(members, seed):
             member.resume()
 
     asyncio.run(writers.run([members.leader().url], outage, rounds=2, putters=3))
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in (2, 3, 4))])
+def test_leases_and_locks_of_a_user_outlast_outages_and_restarts(short_request_timeout, seed):
+    holders = Holders(seed)
+    with Cluster(3, users={"root": "secret"}) as members:
+        used = members.leader()
+
+        async def lose_quorum():
+            others = [member for member in members if member is not used]
+            for member in others:
+                member.pause()
+            await asyncio.sleep(holders.random.uniform(0.7, 1.2))
+            for member in others:
+                member.resume()
+
+        async def restart():
+            await asyncio.to_thread(used.kill)
+            await asyncio.to_thread(used.launch)
+
+        asyncio.run(holders.run([used.url], [lose_quorum, restart]))
+
+
+def test_concurrent_calls_and_streams_share_a_login_after_a_restart():
+    async def main(member):
+        async with Client([member.url], user="root", password="secret", timeout=TIMEOUT_S) as client:
+            leases = [(await client.lease.grant(600)).ID for _ in range(3)]
+            await asyncio.to_thread(member.stop)
+            calls = asyncio.gather(
+                *map(client.lease.keep_alive_once, leases), client.get("k"), anext(client.maintenance.snapshot())
+            )
+            await asyncio.to_thread(member.launch)
+            assert [renewed.ID for renewed in (await calls)[:3]] == leases
+
+    with Member(users={"root": "secret"}) as member:
+        asyncio.run(main(member))
+
+
+def test_a_lost_session_leaves_the_queue_when_the_cluster_is_back():
+    """The server's copy of the lease would outlast the test, as it does after a new leader has extended it."""
+
+    async def main(member):
+        async with Client([member.url], timeout=TIMEOUT_S) as client:
+            lock = client.lock("lock", ttl=3600)
+            await lock.acquire()
+            await asyncio.to_thread(member.stop)
+            clock = client.loop.time
+            client.loop.time = lambda: clock() + 3600
+            await lock.wait_lost()
+            await asyncio.to_thread(member.launch)
+            async with asyncio.timeout(TIMEOUT_S), client.lock("lock", ttl=3600):
+                assert not lock.is_held
+
+    with Member() as member:
+        asyncio.run(main(member))
+
+
+def test_python_etcd3_calls_fail_without_a_quorum_and_when_their_member_stops(members):
+    used = members.leader()
+    with ThreadPoolExecutor(10) as pool, etcd3.client(port=used.port) as client:
+        lease, holder = client.lease(600), client.lock("lock", ttl=600)
+        holder.acquire()
+        waiter = pool.submit(client.lock("lock").acquire, None)
+        wait_until(lambda: client.watcher._watches, "the second lock to wait")
+        members.cut_off(used)
+        wait_until(lambda: not client.status().leader, "the member to lose its leader")
+        calls = [lambda: client.put("k", "v"), lambda: client.get("k"), lambda: client.lease(5), lease.revoke]
+        for call in [pool.submit(call) for call in calls]:
+            assert isinstance(call.exception(TIMEOUT_S), etcd3.exceptions.Etcd3Exception)
+
+        pending = [waiter, *map(pool.submit, calls)]
+        used.kill()
+        local_calls = [lease.refresh, client.status, lambda: list(client.members), lambda: client.watch("k")]
+        pending += map(pool.submit, local_calls)
+        for call in pending:
+            assert isinstance(call.exception(TIMEOUT_S), etcd3.exceptions.Etcd3Exception)
 
 
 @pytest.mark.soak

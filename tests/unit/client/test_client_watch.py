@@ -357,11 +357,11 @@ def refused(reason: str, revision: int = 10) -> WatchResponse:
 def test_a_watch_refused_for_an_old_token_is_retried_with_a_new_one() -> None:
     world = World()
 
-    async def login(_deadline: float | None) -> None:
-        """The channel asks for a token before each stream."""
+    async def login(_deadline: float | None) -> str:
+        return "new"
 
     async def main() -> None:
-        world.channel.authenticate = login
+        world.channel.login.fetch = login
         first, stream = await world.watching(0)
         late = world.watches.watch("k")
         await world.settle()
@@ -383,11 +383,11 @@ def test_a_watch_refused_for_an_old_token_is_retried_with_a_new_one() -> None:
 def test_repeated_failed_authentication_ends_the_watch() -> None:
     world = World()
 
-    async def login(_deadline: float | None) -> None:
-        pass
+    async def login(_deadline: float | None) -> str:
+        return "new"
 
     async def main() -> None:
-        world.channel.authenticate = login
+        world.channel.login.fetch = login
         watcher = world.watches.watch("k")
         while watcher.error is None:
             (await world.settle()).answer(refused("etcdserver: invalid auth token"))

@@ -192,9 +192,9 @@ async def _replace_foreign_token(client: Client, timeout_s: float) -> None:
     try:
         await channel.unary(_RANGE, request, RangeResponse, deadline=deadline, require_leader=True)
     except RequestError as error:
-        if error.code == Code.DEADLINE_EXCEEDED and channel.authenticate is not None:
+        if error.code == Code.DEADLINE_EXCEEDED:
             with suppress(RequestError):  # the caller's own request shows what is wrong
-                await channel.authenticate(channel.deadline(min(timeout_s, _LOGIN_S)))
+                await channel.login.renew(channel.deadline(min(timeout_s, _LOGIN_S)))
 
 
 def why_unreachable(cause: BaseException) -> str:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.kubectl.statefulset import StatefulSet
-    from balsad.client.channel import LoginHistory
+    from balsad.client.login import LoginHistory
     from balsad.client.loop_protocols import Loop
 
 _POLL_S: Final = 0.005
@@ -122,7 +122,7 @@ def is_unreachable(url: str) -> bool:
 
 def login_history() -> LoginHistory:
     """The login history that all clients of the selected cluster share."""
-    from balsad.client.channel import LoginHistory
+    from balsad.client.login import LoginHistory
 
     _selection.logins = _selection.logins or LoginHistory()
     return _selection.logins

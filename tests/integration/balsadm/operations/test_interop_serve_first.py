@@ -21,7 +21,7 @@ from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.client import Client as AsyncClient
-from balsad.client.channel import LoginHistory
+from balsad.client.login import LoginHistory
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
 from balsad.errors import NoLeaderError, RequestError
