@@ -13,15 +13,18 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
+from urllib.parse import urlsplit
 
+from balsad.balsadm.hosts.model.config_file import read_values
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
-from balsad.balsadm.hosts.model.settings import MemberSettings, server_arguments
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings, server_arguments
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "processes.sh")
 _ESTABLISHED: Final = "01"
+_PATH_LENGTH_MAX: Final = 4096
 # The systemd of a user or of a container has units too, which the host's does not know.
 _UNIT: Final = re.compile(r"(?m)^\d+:(?:name=systemd)?:(?:/[^/]+\.slice)*/([^/]+\.service)$")
 
@@ -46,7 +49,7 @@ class Process:
         settings = replace(self.settings, mounts=mounts)
         if path := settings.config_path:
             source = f"/proc/{self.pid}/root{path}" if self.container_id and not mounts else path
-            if files := probe.read_config(source):
+            if (files := probe.read_config(source)) and not _is_impossible(files[source]):
                 settings = replace(settings, files={path: files[source]})
         server = describe_server(
             settings,
@@ -59,6 +62,27 @@ class Process:
         if not server.data_dir and self.data_dir:  # its config file has become invalid
             return replace(server, data_dir=settings.host_path(self.data_dir))
         return server
+
+
+def _is_impossible(config_text: str) -> bool:
+    """Whether no process can be running with this config file, because a path or URL in it is malformed.
+
+    Any user can start a process named etcd. Its values must not reach the parsers and scripts that examine members.
+    """
+    try:
+        values = read_values(config_text)
+    except PARSE_ERRORS:  # its settings are unknown anyway
+        return False
+    for name, value in values.items():
+        if "\0" in value or (name.endswith(("-dir", "-file")) and len(value) > _PATH_LENGTH_MAX):
+            return True
+        if name.endswith("-urls") or name == "initial-cluster":
+            try:
+                for url in map(urlsplit, re.findall(r"https?://[^,\s]*", value)):
+                    url.port  # noqa: B018
+            except ValueError:
+                return True
+    return False
 
 
 def process_questions(proc: str = "/proc") -> str:

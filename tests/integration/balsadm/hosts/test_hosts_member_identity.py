@@ -72,6 +72,24 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
     assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "size"),
+    [("a: " + "[" * 3000, 0), ("", 3 << 30), ('data-dir: "/a\\0"', 0), ("listen-client-urls: http://[", 0)],
+    ids=["nested", "huge", "path", "url"],
+)
+def test_a_process_with_an_unusable_config_file_has_unknown_settings(tmp_path: Path, text: str, size: int) -> None:
+    config = tmp_path / "etcd.yml"
+    config.write_text(f"name: other\n{text}\n")
+    os.truncate(config, size or config.stat().st_size)
+
+    with running(tmp_path, "unused", "http://localhost:1", None, "--config-file", str(config)):
+        servers = survey_host(MemberHost(name="-")).servers
+
+    (server,) = (server for server in servers if server.settings and server.settings.config_path == str(config))
+    assert (server.name, server.endpoints) == ("", ())
+
+
 @pytest.mark.long
 def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pytest.MonkeyPatch) -> None:
     surveyed = Mock(wraps=process_questions)
