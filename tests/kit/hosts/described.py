@@ -15,6 +15,7 @@ from balsad.balsadm.hosts.transport.ssh import SshTransport
 def described_hosts(*servers: EtcdServer, **facts: object) -> Iterator[None]:
     with (
         patch.object(Supervisor, "own_survey", return_value=HostSurvey(servers=servers, **facts)),
+        patch.object(SshTransport, "log_in", return_value=None),
         patch.object(SshTransport, "command", return_value=["sh"]),
     ):
         yield

@@ -56,7 +56,7 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
         return survey
     if proc != "/proc":
         return _probe_host(host, with_containers, proc)
-    return current_surveys().get(host, with_containers, lambda: _probe_host(host, with_containers, proc))
+    return current_surveys().survey_of(host, with_containers, lambda: _probe_host(host, with_containers, proc))
 
 
 def _probe_host(host: MemberHost, with_containers: bool, proc: str) -> HostSurvey:

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -29,8 +31,13 @@ def usual_data_dirs(machine: Machine) -> list[str]:
 
 def free_bytes(machine: Machine, path: str) -> int | None:
     """Return the free space of the disk where a path is or would be; None if the host has no `df`."""
-    free_kib = machine.run(_SCRIPT.call("free_kib", path))
-    return 1024 * int(free_kib) if free_kib.isdecimal() else None
+    return read_fact(machine, free_space_fact(path))
+
+
+def free_space_fact(path: str) -> Fact[int | None]:
+    return Fact(
+        _SCRIPT.call("free_kib", path), lambda kib: 1024 * int(kib) if kib.isdecimal() else None, is_volatile=True
+    )
 
 
 def has_foreign_files(machine: Machine, path: str, user: str) -> bool:

@@ -19,9 +19,9 @@ from balsad.balsadm.hosts.files import is_same_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.survey_cache import read_once
+from balsad.balsadm.hosts.survey_cache import read_fact
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
-from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.probe import probe_fact
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.base.wire import WireError
 from balsad.server.storage.wal import record
@@ -118,8 +118,8 @@ def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
         paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
     if running is not None and running.settings is not None and running.settings.config_path:
         paths["open_db"] = running.open_db  # the config file may have been edited since the start
-    machine, script = machine_of(host), _SCRIPT.call("probe_data_dir", **paths)
-    state = read_once(machine, script, lambda: Probe(machine).ask(script).text("state"))
+    machine = machine_of(host)
+    state = read_fact(machine, probe_fact(machine, _SCRIPT.call("probe_data_dir", **paths))).text("state")
     if state == "denied":
         raise PermissionMissing(host, host.data_dir)
     if running is None or state in ("", "lost"):

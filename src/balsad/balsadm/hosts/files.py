@@ -11,10 +11,12 @@ import re
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.file_change import FileChange, text_digest
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -30,8 +32,14 @@ _LIFTED_PROBE: Final = re.compile(rf"(?m)^( +failureThreshold: )\d+ {START_MARK}
 
 def read_file(machine: Machine, path: str) -> str | None:
     """The text of a file; None if it does not exist. Never use this to copy a private key to a disk."""
-    marked = machine.run(_SCRIPT.call("read_file", path))
-    return without_start_mark(marked[1:-1]) if marked else None  # the script encloses the text in < and >
+    return read_fact(machine, file_fact(path))
+
+
+def file_fact(path: str) -> Fact[str | None]:
+    def parse(marked: str) -> str | None:
+        return without_start_mark(marked[1:-1]) if marked else None  # the script encloses the text in < and >
+
+    return Fact(_SCRIPT.call("read_file", path), parse, is_volatile=True)
 
 
 def without_start_mark(text: str) -> str:
@@ -95,9 +103,29 @@ def file_size(machine: Machine, path: str) -> int:
     return int(machine.run(_SCRIPT.call("file_size", path)))
 
 
+class FileHead(NamedTuple):
+    size_bytes: int
+    """0 for a file that is missing or cannot be looked up."""
+    status: bytes
+    """Its size, inode and time of the last change."""
+    data: bytes
+
+
+def read_head(machine: Machine, path: str, block_bytes: int, count: int) -> FileHead:
+    """Look a file up, and read its first blocks."""
+    status, _, data = _read_bytes(machine, _SCRIPT.call("read_head", path, block_bytes, count)).partition(b"\n")
+    return FileHead(int(status.split()[0]), status, data)
+
+
 def read_blocks(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> bytes:
     """Read `count` blocks from block `first` on. Returns fewer at the end of the file, and after an error."""
-    return bytes.fromhex(machine.run(_SCRIPT.call("read_blocks", path, block_bytes, first, count)))
+    return _read_bytes(machine, _SCRIPT.call("read_blocks", path, block_bytes, first, count))
+
+
+def _read_bytes(machine: Machine, script: str) -> bytes:
+    received: list[bytes] = []
+    machine.run(script, consume=lambda stream: received.append(stream.read()))
+    return received[-1]
 
 
 def read_error(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> str | None:
@@ -113,7 +141,11 @@ def is_log_readable(machine: Machine, wal_dir: str) -> bool:
 
 def denied_data_path(machine: Machine, data_dir: str, wal_dir: str) -> str | None:
     """Find a file or directory whose permissions keep balsadm from reading a member's db file or WAL."""
-    return machine.run(_SCRIPT.call("denied_data_path", data_dir, wal_dir)) or None
+    return read_fact(machine, denied_data_fact(data_dir, wal_dir)) or None
+
+
+def denied_data_fact(data_dir: str, wal_dir: str) -> Fact[str]:
+    return Fact(_SCRIPT.call("denied_data_path", data_dir, wal_dir), str, is_volatile=True)
 
 
 def file_access(machine: Machine, path: str) -> tuple[int, int, int]:

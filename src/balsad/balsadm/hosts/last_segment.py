@@ -1,6 +1,9 @@
 """Transfers segments of a WAL, without the zeros at their end.
 
 A member allocates 64 MB for each segment in advance. Those blocks are not holes, so `tar --sparse` sends them all.
+
+A repair reads the last segment several times. Of a remote one, only the bytes after those that this command already has
+are sent, once the host has confirmed their checksum.
 """
 
 from __future__ import annotations
@@ -10,11 +13,13 @@ import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 from balsad.balsadm.base.files import create_private
+from balsad.balsadm.hosts.segment_prefixes import keep_prefix, known_prefix
+from balsad.balsadm.hosts.survey_cache import read_fact
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -29,17 +34,31 @@ def fetching_last_segment(machine: Machine, wal_dir: str, local_dir: str) -> Ite
     The name is empty if the block must transfer all files. The segment is read last, so that it is complete if the
     member has begun another one meanwhile.
     """
-    name = machine.run(_SCRIPT.call("name_last_segment", wal_dir))
-    if not _SEGMENT_NAME.fullmatch(name):
-        yield ""
-        return
+    name = read_fact(machine, segments_fact(wal_dir)).last_regular
     yield name
-    _fetch_segment(machine, wal_dir, name, local_dir)
+    if name:
+        _fetch_segment(machine, wal_dir, name, local_dir)
+
+
+class Segments(NamedTuple):
+    names: list[str]
+    """The oldest first."""
+    last_regular: str
+    """The name of the last one; empty unless that is a regular file."""
+
+
+def segments_fact(wal_dir: str) -> Fact[Segments]:
+    def parse(output: str) -> Segments:
+        listed, _, last = output.partition("/")
+        names = sorted(filter(_SEGMENT_NAME.fullmatch, listed.split()))
+        return Segments(names, last if _SEGMENT_NAME.fullmatch(last) else "")
+
+    return Fact(_SCRIPT.call("list_segments", wal_dir), parse, is_volatile=True)
 
 
 def list_segments(machine: Machine, wal_dir: str) -> list[str]:
     """The names of the segments, oldest first. Raises Problem."""
-    return sorted(filter(_SEGMENT_NAME.fullmatch, machine.run(_SCRIPT.call("list_segments", wal_dir)).split()))
+    return read_fact(machine, segments_fact(wal_dir)).names
 
 
 def fetch_segments_since(machine: Machine, wal_dir: str, index: int, local_dir: str) -> bool:
@@ -63,29 +82,35 @@ def _first_index(name: str) -> int:
 
 def stream_segments(machine: Machine, wal_dir: str, consume: Callable[[IO[bytes]], None]) -> None:
     """Pass each segment to `consume`, oldest first, without storing it. Raises Problem."""
-
-    def skip_header(stream: IO[bytes]) -> None:
-        stream.readline()
-        consume(stream)
-
     for name in list_segments(machine, wal_dir):
-        machine.run(_SCRIPT.call("print_used_part", f"{wal_dir}/{name}"), consume=skip_header)
+        _read_segment(machine, wal_dir, name, lambda _size_bytes, _modified_at, stream: consume(stream))
 
 
 def _fetch_segment(machine: Machine, wal_dir: str, name: str, local_dir: str) -> None:
+    """Make a file with the content and the modification time of the original."""
+    path = os.path.join(local_dir, name)
+
+    def store(size_bytes: int, modified_at: int, stream: IO[bytes]) -> None:
+        with create_private(path) as file:
+            shutil.copyfileobj(stream, file, BLOCK_BYTES)
+            used_bytes = file.tell()
+            file.truncate(max(size_bytes, used_bytes))
+        os.utime(path, (modified_at, modified_at))
+        if machine.ssh:
+            keep_prefix(machine.ssh, wal_dir, name, path, used_bytes)
+
     os.makedirs(local_dir, mode=0o700, exist_ok=True)
-    command = _SCRIPT.call("print_used_part", f"{wal_dir}/{name}")
-    machine.run(command, consume=partial(_store_segment, os.path.join(local_dir, name)))
+    _read_segment(machine, wal_dir, name, store)
 
 
-def _store_segment(path: str, stream: IO[bytes]) -> None:
-    """Write the output of `print_used_part` to a file with the content and the modification time of the original."""
-    header = stream.readline()
-    if not header:
-        return  # the script has failed, and `Machine.run` raises its error
-    size_bytes, modified_at = map(int, header.split())
-    with create_private(path) as file:
-        shutil.copyfileobj(stream, file, BLOCK_BYTES)
-        if file.tell() < size_bytes:
-            file.truncate(size_bytes)
-    os.utime(path, (modified_at, modified_at))
+def _read_segment(machine: Machine, wal_dir: str, name: str, consume: Callable[[int, int, IO[bytes]], None]) -> None:
+    """Pass a segment's size, its modification time and its used part to `consume`."""
+    prefix = known_prefix(machine.ssh, wal_dir, name)
+
+    def receive(stream: IO[bytes]) -> None:
+        if header := stream.readline():  # otherwise the script has failed, and `Machine.run` raises its error
+            size_bytes, modified_at, skipped_bytes = map(int, header.split())
+            consume(size_bytes, modified_at, prefix.followed_by(stream) if prefix and skipped_bytes else stream)
+
+    known = () if prefix is None else (prefix.size_bytes, prefix.checksum)
+    machine.run(_SCRIPT.call("print_used_part", f"{wal_dir}/{name}", *known), consume=receive)

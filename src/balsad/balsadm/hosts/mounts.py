@@ -9,13 +9,15 @@ The scripts that write data make the same check, with the same shell functions.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import run_once
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import CALL_S, machine_of
 
 _FSTAB: Final = "/etc/fstab"
@@ -73,9 +75,16 @@ def _ask_host(host: MemberHost, timeout_s: float) -> MountCheck:
         return MountCheck()  # kubelet starts no container before its volumes are mounted
     if not host.data_dir:
         return MountCheck(unchecked="its data directory is unknown")
-    script = PATHS.call("missing_member_mounts", host.data_dir, host.wal_dir)
+    return read_fact(machine_of(host), mounts_fact(host), timeout_s=timeout_s)
+
+
+def mounts_fact(host: MemberHost) -> Fact[MountCheck]:
+    return Fact(PATHS.call("missing_member_mounts", host.data_dir, host.wal_dir), partial(_parse_mounts, host))
+
+
+def _parse_mounts(host: MemberHost, output: str) -> MountCheck:
     missing, unchecked = [], ""
-    for row in dict.fromkeys(run_once(machine_of(host), script, timeout_s=timeout_s).splitlines()):
+    for row in dict.fromkeys(output.splitlines()):
         state, *fields = row.split("\t")
         if state == "unreadable":
             unchecked = f"{fields[0]} cannot be read"

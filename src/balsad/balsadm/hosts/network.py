@@ -10,6 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import CONNECT, Machine
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
@@ -89,7 +91,11 @@ def _listener(text: str) -> Port:
 
 
 def assigned_addresses(machine: Machine) -> list[str]:
-    return list(dict.fromkeys(machine.run(_SCRIPT.call("assigned_addresses")).split()))
+    return read_fact(machine, addresses_fact())
+
+
+def addresses_fact() -> Fact[list[str]]:
+    return Fact(_SCRIPT.call("assigned_addresses"), lambda output: list(dict.fromkeys(output.split())))
 
 
 def interface_addresses(machine: Machine) -> list[str]:

@@ -18,8 +18,10 @@ from urllib.parse import urlsplit
 from balsad.balsadm.hosts.model.config_file import read_values
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings, server_arguments
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.probe import Probe, probe_fact
 from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "processes.sh")
@@ -90,10 +92,21 @@ def process_questions(proc: str = "/proc") -> str:
     return _SCRIPT.call("probe_processes", proc)
 
 
+def processes_fact(machine: Machine) -> Fact[Probe]:
+    return probe_fact(machine, process_questions(), is_volatile=True)
+
+
 def count_sockets(machine: Machine, pid: str) -> tuple[int, int]:
     """The sockets of a process, and its limit of open files; 0 for an unknown one. Raises Problem."""
-    count, _, limit = machine.run(_SCRIPT.call("count_sockets", pid)).partition("\n")
-    return int(count), int(limit) if limit.isdecimal() else 0
+    return read_fact(machine, sockets_fact(pid))
+
+
+def sockets_fact(pid: str) -> Fact[tuple[int, int]]:
+    def parse(output: str) -> tuple[int, int]:
+        count, _, limit = output.partition("\n")
+        return int(count), int(limit) if limit.isdecimal() else 0
+
+    return Fact(_SCRIPT.call("count_sockets", pid), parse, is_volatile=True)
 
 
 def count_clients(machine: Machine, pid: str, ports: Sequence[int]) -> Counter[str]:

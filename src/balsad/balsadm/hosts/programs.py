@@ -2,7 +2,7 @@
 
 A service may start a *program file*, which is the server itself, or a *start script*, which wraps it. Only a program
 file is safe to run for a test. The two are told apart by the file's *head*, its first bytes. `_SCRIPT.call` runs a
-function of programs.sh, or a plain command. `run_once` reuses the result within a survey.
+function of programs.sh, or a plain command.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Final
 from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import SERVER_NAME
-from balsad.balsadm.hosts.survey_cache import run_once
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -30,7 +31,10 @@ _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=",
 
 def release_of_program(machine: Machine, path: str) -> Release | None:
     """What a program reports for --version; None if it does not run, or is neither etcd nor balsad."""
-    printed = run_once(machine, _SCRIPT.call("print_version", path))
+    return read_fact(machine, Fact(_SCRIPT.call("print_version", path), _parse_release))
+
+
+def _parse_release(printed: str) -> Release | None:
     version = re.search(r"(?m)^etcd Version: (\d+\.\d+\.\d+\S*)", printed)
     balsad_version = re.search(r"\(balsad (\S+)\)", printed)
     return None if version is None else Release(version=version[1], balsad=balsad_version[1] if balsad_version else "")
@@ -43,13 +47,27 @@ def release_of_service(machine: Machine, path: str) -> Release | None:
     """
     if not SERVER_NAME.fullmatch(os.path.basename(path)):
         return None
-    head = run_once(machine, _SCRIPT.call("print_head", path))
+    head = read_fact(machine, _head_fact(path))
     return release_of_program(machine, path) if is_program_file(path, head) else None
+
+
+def program_facts(path: str, pid: str) -> list[Fact[str]]:
+    """What shows whether a service's program, and that of its process, may be asked for their versions."""
+    facts = [_head_fact(path)] if SERVER_NAME.fullmatch(os.path.basename(path)) else []
+    return [*facts, _running_program_fact(pid, path)] if pid else facts
+
+
+def _head_fact(path: str) -> Fact[str]:
+    return Fact(_SCRIPT.call("print_head", path), str)
+
+
+def _running_program_fact(pid: str, program: str) -> Fact[str]:
+    return Fact(_SCRIPT.call("running_program", pid, program), str)
 
 
 def program_error(machine: Machine, path: str) -> str:
     """Why a server's program file does not run; empty if it does, and for a start script, which is never run."""
-    head = machine.run(_SCRIPT.call("print_head", path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
+    head = read_fact(machine, _head_fact(path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
     if is_program_file(path, head):
         return machine.run(_SCRIPT.call("version_error", path))
     # A file that is neither an executable nor a script cannot be started at all.
@@ -66,7 +84,7 @@ def is_program_file(path: str, head: str) -> bool:
 
 def release_of_process(machine: Machine, pid: str, program: str) -> Release | None:
     """The release of a running etcd that was started as `program`, even if that file has been replaced."""
-    path = machine.run(_SCRIPT.call("running_program", pid, program))
+    path = read_fact(machine, _running_program_fact(pid, program))
     return release_of_program(machine, path) if path else None
 
 

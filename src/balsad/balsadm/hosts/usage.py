@@ -81,7 +81,7 @@ class UsageQuery:
 def read_usage(host: MemberHost, server: EtcdServer, query: UsageQuery) -> UsageReport:
     """Measure a member in one call to its host. `host` has its directories, and `server` is its process."""
     wal_dir = _wal_dir(host)
-    calls = [_SCRIPT.call("probe_limits", pid=server.pid)]
+    calls: list[str] = [_SCRIPT.call("probe_limits", pid=server.pid)]
     if host.data_dir:
         calls.append(_call("probe_volumes", host.data_dir, wal_dir))
     if query.last_exit:

@@ -72,7 +72,7 @@ def test_a_disk_error_is_damage_with_its_own_reason(read_member, monkeypatch):
     assert "Input/output error" in read_member().db_reason
 
 
-@pytest.mark.parametrize("program", ["dd", "od", "tar"])
+@pytest.mark.parametrize("program", ["dd", "stat", "tar"])
 def test_a_missing_program_is_no_damage(program, read_member, monkeypatch):
     wrap_scripts(monkeypatch, lambda script: f"{program}() {{ return 127; }}\n{script}")
 

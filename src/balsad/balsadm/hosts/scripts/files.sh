@@ -18,7 +18,14 @@ read_clock() { date '+%s %z'; stat -L -c %Z "$1" 2> /dev/null || :; }
 file_size() { if [ -e "$1" ]; then stat -L -c %s "$1"; else echo 0; fi; }
 
 # PATH BLOCK-BYTES FIRST COUNT
-read_blocks() { dd if="$1" bs="$2" skip="$3" count="$4" 2> /dev/null | od -An -v -tx1; }
+read_blocks() { dd if="$1" bs="$2" skip="$3" count="$4" 2> /dev/null || :; }
+
+# PATH BLOCK-BYTES COUNT. A named pipe has no size, and is not read.
+read_head() {
+    if [ ! -e "$1" ]; then echo 0; return; fi
+    stat -L -c '%s %i %z' "$1" || exit
+    if [ -s "$1" ]; then read_blocks "$1" "$2" 0 "$3"; fi
+}
 
 # PATH BLOCK-BYTES FIRST COUNT. Prints why `read_blocks` fails, unless the file does not exist.
 read_error() {

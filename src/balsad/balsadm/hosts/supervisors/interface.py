@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Any, ClassVar, Final
 
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.next_command import balsadm
@@ -33,6 +33,7 @@ from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.repair_lock import LockFile, LockStore
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 
@@ -43,6 +44,8 @@ etcd 3.5 hangs at shutdown if it was the leader when a member's address disappea
 member's /version, which has no timeout. systemd kills it after 90 s. kubelet does so after 30 s, and may need 20 s more
 to notice that the manifest is gone.
 """
+DIAGNOSIS_LINES: Final = 300
+"""Enough lines of a log to reach the message of a Go panic, which its stack traces follow."""
 LOG_LINES: Final = 50
 LIFE_EVENTS: Final = (
     "configuring peer listeners|ready to serve client requests|signal|fatal|panic| C [|] |out of memory"
@@ -428,6 +431,22 @@ class Supervisor(ABC):
     def retire(self, stamp: str, expected: str | None = None, reason: Retirement = REMOVED) -> None:
         """Move the data of the stopped member aside, so that no server can start with it."""
         placement.retire(self.host, stamp, expected, reason)
+
+    def diagnosis_log(self) -> list[str]:
+        """As much of the log as a diagnosis needs."""
+        return self.log(DIAGNOSIS_LINES)
+
+    def diagnosis_facts(self) -> list[Fact[Any]]:
+        """What `state` and `log` read, for a round that asks it in advance."""
+        return []
+
+    def restart_facts(self) -> list[Fact[Any]]:
+        """Likewise for `restart_record`."""
+        return []
+
+    def start_facts(self) -> list[Fact[Any]]:
+        """Likewise for `require_startable`."""
+        return []
 
     def running(self) -> EtcdServer | None:
         """The member's process. Its paths may be those inside its container; an inspection translates them."""

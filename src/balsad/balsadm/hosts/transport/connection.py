@@ -28,7 +28,7 @@ from typing import IO, Any, Final, NamedTuple
 from balsad.balsadm.hosts.transport.script import load_script
 
 BLOCK_BYTES: Final = 1 << 20
-_FRAME: Final = load_script(__name__, "frame.sh")
+FRAME: Final = load_script(__name__, "frame.sh")
 _TAIL_BYTES: Final = 4096
 _EXIT_S: Final = 2.0
 _IDLE_S_MAX: Final = 20.0
@@ -106,7 +106,7 @@ class Connection:
         boundary = secrets.token_hex(12)
         exchange = _Exchange(self._input, self._output, request, f"\n{boundary}\n".encode())
         function = "call_without_input" if request.send is None else "call_with_input"
-        exchange.write([_one_line(_FRAME.call(function, boundary, request.script, self._linger_s))])
+        exchange.write([_one_line(FRAME.call(function, boundary, request.script, self._linger_s))])
         self._is_busy, has_begun = True, False
         try:
             exchange.skip_part()
@@ -157,7 +157,20 @@ class ConnectionPool:
 
     def call(self, request: Request) -> Completed:
         """Raises Interrupted, and whatever `send` and `consume` raise."""
-        connection = self._take()
+        if (idle := self._take_idle()) is not None:
+            try:
+                return self._call(idle, request)
+            except Interrupted as interrupted:
+                if interrupted.has_begun or interrupted.is_late:
+                    raise  # otherwise the shell had ended while it was idle, as after Ctrl+C or a reboot
+        return self._call(self._connect(), request)
+
+    def close(self) -> None:
+        with self._mutex:
+            while self._idle:
+                self._idle.pop().close()
+
+    def _call(self, connection: Connection, request: Request) -> Completed:
         try:
             return connection.call(request)
         finally:
@@ -167,18 +180,13 @@ class ConnectionPool:
             else:
                 connection.close()
 
-    def close(self) -> None:
-        with self._mutex:
-            while self._idle:
-                self._idle.pop().close()
-
-    def _take(self) -> Connection:
+    def _take_idle(self) -> Connection | None:
         with self._mutex:
             while self._idle:
                 if (connection := self._idle.pop()).is_usable:
                     return connection
                 connection.close()
-        return self._connect()
+        return None
 
 
 class _Exchange:

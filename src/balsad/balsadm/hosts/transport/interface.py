@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, Self
+from typing import ClassVar, Final, Self
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import place_of
@@ -23,7 +23,10 @@ _shells: Final[ContextVar[dict[str, ConnectionPool] | None]] = ContextVar("shell
 
 @contextmanager
 def reusing_shells() -> Iterator[None]:
-    """For a block that only reads hosts: its calls share their shells. Starting one takes longer than most scripts."""
+    """For a block that only reads hosts: its calls share their shells, as those of an ssh login always do.
+
+    Starting one takes longer than most scripts.
+    """
     if _shells.get() is not None:
         yield
         return
@@ -131,10 +134,6 @@ class Transport(ABC):
     def command(self) -> list[str]:
         """The local command that starts a POSIX shell on the host."""
 
-    def launch(self) -> dict[str, Any]:
-        """More arguments for the `Popen` of `command`."""
-        return {}
-
     def prepare(self, script: str, *, as_root: bool) -> str:
         """The script, with what makes it run as the right user."""
         return LOGIN.call("run_with_umask", script) if as_root else script
@@ -148,7 +147,7 @@ class Transport(ABC):
 
     def _connect(self) -> Connection:
         try:
-            return Connection(self.command(), launch=self.launch())
+            return Connection(self.command())
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
 

@@ -17,7 +17,7 @@ import re
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Final
@@ -26,13 +26,12 @@ from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin, ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
-from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
+from balsad.balsadm.hosts.transport.connection import Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import LOGIN, Refusal, describe_failure
 from balsad.balsadm.hosts.transport.ssh_config import Account, SshDestination, accounts, aliases_of, resolve
-from balsad.balsadm.hosts.transport.ssh_master import LoginError, Master
+from balsad.balsadm.hosts.transport.ssh_master import CONNECT_TIMEOUT, LoginError, Master
 from balsad.balsadm.hosts.transport.trial_logins import NEEDS_INPUT, TrialLogins
 
-_CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
 LOGIN_S: Final = 60.0
 _PROMPT_S: Final = 600.0
 _SUDO_ATTEMPTS: Final = 3
@@ -64,7 +63,7 @@ def expecting_lost_host() -> Iterator[None]:
 def login_options() -> list[str]:
     """Return the options of a login. The short timeout comes first, because ssh takes the first value of an option."""
     brief = ["-oConnectTimeout=1"] if _is_expected_lost.get() else []
-    return [*brief, *ATTENDANCE.batch_options, _CONNECT_TIMEOUT]
+    return [*brief, *ATTENDANCE.batch_options, CONNECT_TIMEOUT]
 
 
 class JumpError(LoginError):
@@ -217,7 +216,7 @@ class Logins:
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
             if not login.is_checked:
-                done = _run(master, LOGIN.call("sudo_wants_password"), timeout_s)
+                done = master.shells.call(Request(LOGIN.call("sudo_wants_password"), timeout_s))
                 login.wants_password, login.sudo_error = done.code == 0, done.output.rpartition("\n")[2]
                 login.sudo_prompts = login.wants_password
                 login.is_checked = True
@@ -270,7 +269,8 @@ class Logins:
                 for attempt in range(_SUDO_ATTEMPTS):
                     text_id = "access.sudo-again" if attempt else "access.sudo-password"
                     password = ATTENDANCE.read_password(text_id, user=destination.user, host=destination.name)
-                    done = _run(master, LOGIN.call("test_sudo", sudo_password=password), LOGIN_S) if password else None
+                    test = Request(LOGIN.call("test_sudo", sudo_password=password), LOGIN_S)
+                    done = master.shells.call(test) if password else None
                     if done is None or done.code == 0:
                         login.wants_password, login.sudo_password = False, password
                         login.sudo_error = "" if password else login.sudo_error
@@ -288,13 +288,6 @@ def _may_ask() -> bool:
     """An operator's own askpass program needs no terminal."""
     has_askpass = os.environ.get("SSH_ASKPASS_REQUIRE") == "force" and not ATTENDANCE.batch_options
     return ATTENDANCE.may_prompt or has_askpass
-
-
-def _run(master: Master, script: str, timeout_s: float) -> Completed:
-    """Run a script in a new shell over a master's connection. Raises Interrupted."""
-    command = [*master.client("-T", _CONNECT_TIMEOUT), "sh"]
-    with closing(Connection(command, launch=master.destination.account.launch())) as connection:
-        return connection.call(Request(script, timeout_s))
 
 
 def _reason(error: LoginError | Interrupted) -> str:

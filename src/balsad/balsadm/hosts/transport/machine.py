@@ -16,9 +16,10 @@ from dataclasses import dataclass, field, replace
 from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
-from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Consumer, Interrupted, Request
+from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Completed, Consumer, Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import (
     HostFailed,
     HostTimeout,
@@ -158,6 +159,12 @@ class Machine:
         except HostUnreachable as problem:
             visit.failures[self.ssh] = problem
             raise
+
+    def failure(self, completed: Completed) -> Problem:
+        """Return the error of a script that has failed in a round."""
+        transport = self._transport
+        transport.prepare("", as_root=self.as_root)
+        return transport.failure(completed)
 
     def _call(
         self, command: str, send: bytes | Iterable[bytes] | None, consume: Consumer | None, timeout_s: float

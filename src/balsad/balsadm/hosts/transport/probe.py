@@ -10,6 +10,7 @@ import secrets
 from collections import defaultdict
 from typing import Final
 
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import Script, load_script
 from balsad.base.small_files import SETTINGS_BYTES_MAX
@@ -26,13 +27,9 @@ class Probe:
         """The text of each section, by kind and name."""
 
     def ask(self, *calls: str) -> Probe:
-        boundary = secrets.token_hex(12)
-        # The last section protects the trailing whitespace of the one before it.
-        script = "\n".join([_SCRIPT.call("begin_probe", boundary=boundary), *calls, Script().call("section", "end")])
-        for section in self.machine.run(script).split(f"\n{boundary} ")[1:]:
-            heading, _, text = section.partition("\n")
-            kind, _, name = heading.partition(" ")
-            self.sections[kind][name] = text
+        fact = probe_fact(self.machine, *calls)
+        for kind, sections in fact.parse(self.machine.run(fact.script)).sections.items():
+            self.sections[kind].update(sections)
         return self
 
     def has(self, kind: str, name: str = "") -> bool:
@@ -56,3 +53,20 @@ class Probe:
         if path and not any(self.has(kind, path) for kind in ("file-start", "missing", "denied")):
             self.ask(Script().call("show_start", str(SETTINGS_BYTES_MAX + 1), path))
         return {path: self.sections["file-start"][path]} if self.has("file-start", path) else {}
+
+
+def probe_fact(machine: Machine, *calls: str, is_volatile: bool = False) -> Fact[Probe]:
+    """The fact whose value has the sections that these calls print."""
+    boundary = secrets.token_hex(12)
+
+    def parse(output: str) -> Probe:
+        probe = Probe(machine)
+        for section in output.split(f"\n{boundary} ")[1:]:
+            heading, _, text = section.partition("\n")
+            kind, _, name = heading.partition(" ")
+            probe.sections[kind][name] = text
+        return probe
+
+    # The last section protects the trailing whitespace of the one before it.
+    script = "\n".join([_SCRIPT.call("begin_probe", boundary=boundary), *calls, Script().call("section", "end")])
+    return Fact(script, parse, is_volatile, identity="\n".join(calls))

@@ -5,20 +5,35 @@ from __future__ import annotations
 import pkgutil
 import re
 import shlex
-from dataclasses import dataclass
 
 
-@dataclass(frozen=True, slots=True)
+class Command(str):
+    """The text of a call. `parts` are its variables, libraries and last line, so that a round sends each once."""
+
+    __slots__ = ("parts",)
+    parts: tuple[str, ...]
+
+
 class Script:
-    text: str = ""
+    __slots__ = ("_parts",)
+
+    def __init__(self, *parts: str) -> None:
+        self._parts = parts
+
+    @property
+    def text(self) -> str:
+        return "\n".join(self._parts)
 
     def __add__(self, other: Script) -> Script:
         """A function of `other` replaces one of the same name."""
-        return Script(f"{self.text}\n{other.text}")
+        return Script(*self._parts, *other._parts)
 
-    def call(self, function: str, /, *arguments: object, **variables: object) -> str:
+    def call(self, function: str, /, *arguments: object, **variables: object) -> Command:
         """The command for `Machine.run` that sets the variables and calls a function. All values are quoted."""
-        return "\n".join([(assign(**variables) + self).text, shlex.join([function, *map(str, arguments)])])
+        whole = assign(**variables) + self + Script(shlex.join([function, *map(str, arguments)]))
+        command = Command(whole.text)
+        command.parts = whole._parts
+        return command
 
 
 def assign(**variables: object) -> Script:

@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from balsad.balsadm.base.local_address import is_local_address
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -64,8 +64,6 @@ def without_prompts(*options: str) -> Iterator[None]:
 class SshTransport(Transport):
     """The `Transport` over ssh. `Machine` creates one for each call, so its fields hold the state of that call."""
 
-    _master: Master | None = None
-    """The host's shared connection, once `log_in` has returned it."""
     _login_s = LOGIN_S
     """The time limit of the login. `call` lowers it to that of its request."""
     _needs_root = False
@@ -82,7 +80,7 @@ class SshTransport(Transport):
         Returns None for an ssh that cannot share connections, so that each call logs in.
         """
         try:
-            self._master = LOGINS.master(self.address, self._login_s)
+            master = LOGINS.master(self.address, self._login_s)
         except LoginError as error:
             raise self._noted(
                 HostUnreachable(self.place, self.member, error.reason).refused(refusal_of(error))
@@ -98,7 +96,7 @@ class SshTransport(Transport):
             ATTENDANCE.refusals[self.place] = reason, sudo_refusal(self.address)
         else:
             ATTENDANCE.refusals.pop(self.place, None)
-        return self._master
+        return master
 
     def _noted(self, problem: HostUnreachable) -> HostUnreachable:
         """Record the problem's refusal, if it has one, for the command's report."""
@@ -107,22 +105,9 @@ class SshTransport(Transport):
         return problem
 
     def command(self) -> list[str]:
-        """Log in, and return the local command that starts a shell on the host."""
-        # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
-        options = ["-T", *login_options(), KEEPALIVE]
-        if (master := self.log_in()) is not None:
-            return [*master.client(*options), "sh"]
-        if not ATTENDANCE.may_prompt:
-            options.append("-oBatchMode=yes")
-        return ["ssh", *options, "--", self.address, "sh"]
-
-    def launch(self) -> dict[str, Any]:
-        """Return more arguments for `Popen`, which run ssh as the account that has logged in.
-
-        With `may_prompt`, ssh gets no session of its own. Like a local script, it stays in the process group that
-        Ctrl+C ends.
-        """
-        return {} if self._master is None else self._master.destination.account.launch(may_prompt=True)
+        """Return the command that logs in and starts a shell, for an ssh that cannot share connections."""
+        batch = [] if ATTENDANCE.may_prompt else ["-oBatchMode=yes"]
+        return ["ssh", "-T", *login_options(), KEEPALIVE, *batch, "--", self.address, "sh"]
 
     def prepare(self, script: str, *, as_root: bool) -> str:
         """Wrap the script so that it runs as root, if that is asked for."""
@@ -132,13 +117,13 @@ class SshTransport(Transport):
     def call(self, request: Request) -> Completed:
         """Log in and run a request. It is repeated while sshd refuses another session. Raises Interrupted, Problem."""
         self._login_s = min(request.timeout_s, LOGIN_S)
-        self.command()  # logs in, which may ask for the password
+        master = self.log_in()  # which may ask for the password
         if self._needs_root and (login := LOGINS.known(self.address)) and login.sudo_password:
             request = replace(request, script=f"{assign(sudo_password=login.sudo_password).text}\n{request.script}")
         deadline, pause_s = time.monotonic() + request.timeout_s, _SESSION_PAUSE_S
         while True:
             try:
-                return super().call(request)
+                return super().call(request) if master is None else master.shells.call(request)
             except Interrupted as interrupted:
                 # sshd's MaxSessions: another call must end first. Nothing has run, and no input was read.
                 is_busy = not interrupted.has_begun and "Session open refused" in interrupted.errors

@@ -18,10 +18,12 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool
 from balsad.balsadm.hosts.transport.interface import describe_failure
 from balsad.balsadm.hosts.transport.ssh_config import SshDestination
 
 KEEPALIVE: Final = "-oServerAliveInterval=15"
+CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
 _DEFAULT_CIPHER: Final = "chacha20-poly1305@openssh.com"
 _FAST_CIPHER: Final = "aes128-gcm@openssh.com"
 """Processors implement it, so that a transfer of data takes less time."""
@@ -62,6 +64,8 @@ class Master:
         self._socket = f"{self._directory}/master"
         self._forwards: dict[str, str] = {}
         """The path of the local socket for each HOST:PORT that is forwarded."""
+        self.shells = ConnectionPool(self._start_shell)
+        """They serve all calls of the command, because starting one takes three round trips."""
 
     @property
     def is_open(self) -> bool:
@@ -115,7 +119,14 @@ class Master:
         rejections = "\n".join(_REJECTION.findall(self.errors()))
         return rejections or _NOISE.sub("", self.errors()).strip() or self.errors()
 
+    def _start_shell(self) -> Connection:
+        """Like a local script, the shell stays in the process group that Ctrl+C ends."""
+        # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
+        command = [*self.client("-T", CONNECT_TIMEOUT, KEEPALIVE), "sh"]
+        return Connection(command, launch=self.destination.account.launch(may_prompt=True))
+
     def close(self) -> None:
+        self.shells.close()
         self._cleanups.close()
 
     def client(self, *options: str) -> list[str]:

@@ -40,6 +40,8 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
+from balsad.balsadm.hosts.rounds import gate_facts
+from balsad.balsadm.hosts.survey_cache import in_one_round
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
@@ -290,12 +292,13 @@ class DataGate:
 
         `are_stopped`: the members no longer run, so only their files count. `compares_keys`: also find the lost keys.
         """
-        are_placed = on_all(displacement.hosts, self._is_placed)
-        hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
+        with in_one_round(displacement.hosts, lambda host: gate_facts(host, self._journal.stamp)):
+            are_placed = on_all(displacement.hosts, self._is_placed)
+            hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
+            if not hosts:
+                return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
+            positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         names = [host.name for host in hosts]
-        if not hosts:
-            return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
-        positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         kept = displacement.kept(hosts, positions)
         serving = [] if are_stopped else self._serving(hosts, positions)
         # `PLAN` is done once the operation has begun. Members that it has emptied may have formed a cluster since.

@@ -21,6 +21,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.rejoining import UNFORCED, require_intact_files, require_rejoins
+from balsad.balsadm.hosts.rounds import start_facts
+from balsad.balsadm.hosts.survey_cache import in_one_round
 from balsad.balsadm.operations.engine.intent import Intent
 
 
@@ -41,6 +43,11 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
     """
     if host in intent.installed or intent.is_manual:
         return None
+    with in_one_round([host], lambda _: start_facts(reinspect(host)) if host.name in intent.started else ()):
+        return _check_host(host, intent, endpoints)
+
+
+def _check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Finding | None:
     change = next((change for change in intent.restarted if change.host.name == host.name), None)
     # Unless the member is only restarted, its old data is moved aside.
     if change is None and (intent.joined or intent.removed):

@@ -27,6 +27,8 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
 from balsad.balsadm.hosts.retirement import read_records
+from balsad.balsadm.hosts.rounds import visiting_facts
+from balsad.balsadm.hosts.survey_cache import in_one_round
 from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
@@ -112,9 +114,10 @@ class HostExaminer:
 
         if installation.problem is not None:
             return self._examine_unconfirmed(member, installation, installation.problem)
-        if _counts_as_serving(member, installation):
-            return self._examine_serving(installation)
-        return self._examine_failing(member, installation)
+        is_serving = _counts_as_serving(member, installation)
+        facts = visiting_facts(installation, is_serving=is_serving, is_thorough=self.depth.is_thorough)
+        with in_one_round([installation.host], lambda _: facts):
+            return self._examine_serving(installation) if is_serving else self._examine_failing(member, installation)
 
     def _examine_unconfirmed(self, member: MemberFacts, installation: Installation, problem: Problem) -> Visit:
         """Examine a host on which the member's installation was not found, or not confirmed."""

@@ -34,8 +34,6 @@ from balsad.balsadm.texts import Note, Texts
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.supervisors.interface import MemberState, StartFault, Supervisor
 
-_LOG_LINES: Final = 300
-"""Enough to reach the message of a Go panic, which its stack traces follow."""
 _START_S: Final = 8.0
 """A start that fails because of its peers first waits for each of them."""
 _SHOWN_CHARACTERS_MAX: Final = 500
@@ -162,9 +160,9 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         state = supervisor.state()
         diagnosis = replace(diagnosis, state=_safe(state.description), running=state.running)
         diagnosis = replace(diagnosis, log_command=supervisor.log_command())
-        lines = supervisor.log(_LOG_LINES)
+        lines = supervisor.diagnosis_log()
         if state.running and not host.pod and _is_in_crash_loop(supervisor, diagnosis, lines):
-            diagnosis, lines = replace(diagnosis, running=False), supervisor.log(_LOG_LINES)
+            diagnosis, lines = replace(diagnosis, running=False), supervisor.diagnosis_log()
         if state.running and with_log(diagnosis, lines).is_fatal:  # caught in a crash loop, maybe before etcd runs
             state = replace(state, start_fault=supervisor.state().start_fault)
     except Problem as problem:
@@ -191,7 +189,7 @@ def _is_in_crash_loop(supervisor: Supervisor, diagnosis: MemberDiagnosis, lines:
         return False
     pid, deadline = supervisor.pid(), time.monotonic() + _START_S
     while pid and supervisor.pid() == pid:
-        if time.monotonic() >= deadline or not has_failed_repeatedly(supervisor.log(_LOG_LINES)):
+        if time.monotonic() >= deadline or not has_failed_repeatedly(supervisor.diagnosis_log()):
             return False
         time.sleep(0.3)
     return True

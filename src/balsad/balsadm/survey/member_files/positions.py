@@ -36,7 +36,9 @@ from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
 from balsad.balsadm.hosts.last_segment import fetch_segments_since
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.rounds import file_facts
 from balsad.balsadm.hosts.stored_copies import fetch_log
+from balsad.balsadm.hosts.survey_cache import in_one_round
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -79,7 +81,7 @@ def read_positions(
 
     def read(host: MemberHost) -> DataPosition | None:
         try:
-            with _locks.setdefault((host.ssh, host.data_dir), threading.Lock()):
+            with _locks.setdefault((host.ssh, host.data_dir), threading.Lock()), in_one_round([host], file_facts):
                 return _read_host(host, scratch, whole_log=whole_log)
         except FilesInUse:
             if or_ask is None:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import math
 import struct
 from collections.abc import Callable
+from functools import lru_cache
+from hashlib import blake2b
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import SystemFailure
-from balsad.balsadm.hosts.files import file_size, read_blocks, read_error
+from balsad.balsadm.hosts.files import read_blocks, read_error, read_head
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
@@ -21,8 +23,9 @@ from balsad.server.storage.errors import StorageError
 
 T = TypeVar("T")
 _BLOCK_BYTES: Final = 1024
-_HEAD_BLOCKS: Final = 32
-"""One call reads both meta pages, and most of a small file."""
+_WINDOW_BYTES: Final = 128 << 10
+"""What one call reads. The first has both meta pages, and most of a small file. Pages of one commit are often close."""
+_WINDOWS_KEPT: Final = 32
 _ATTEMPTS: Final = 3
 """A running member may reuse a page between two reads."""
 _REVISION_MAX: Final = 1 << 53
@@ -49,28 +52,33 @@ class _RemoteFile:
     def __init__(self, machine: Machine, path: str) -> None:
         self._machine = machine
         self._path = path
-        self._size = file_size(machine, path)
-        self._cache: dict[tuple[int, int], bytes] = {}
-        if self._size == 0:
+        self._head = read_head(machine, path, _BLOCK_BYTES, _WINDOW_BYTES // _BLOCK_BYTES)
+        self._version = self._head.status + blake2b(self._head.data).digest()
+        if self._head.size_bytes == 0:
             self._raise_read_error(first_block=0, count=1)
 
     def __len__(self) -> int:
-        return self._size
+        return self._head.size_bytes
 
     def __getitem__(self, index: slice, /) -> bytes:
-        """Return a range of bytes. The host sends whole blocks, and each range of blocks only once."""
-        first_block = index.start // _BLOCK_BYTES
-        end_block = math.ceil(index.stop / _BLOCK_BYTES)
-        if end_block <= _HEAD_BLOCKS:
-            first_block, end_block = 0, _HEAD_BLOCKS
-        count = end_block - first_block
-        if (first_block, count) not in self._cache:
-            self._cache[first_block, count] = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)
-        offset = first_block * _BLOCK_BYTES
-        data = self._cache[first_block, count][index.start - offset : index.stop - offset]
-        if index.start + len(data) < min(index.stop, self._size):
+        """Return a range of bytes. One that no window has, as beside a bad sector, is read by itself."""
+        wanted_bytes = min(index.stop, len(self)) - index.start
+        number, offset = divmod(index.start, _WINDOW_BYTES)
+        if offset + wanted_bytes <= 2 * _WINDOW_BYTES:
+            data = self._window(number)[offset : offset + max(0, wanted_bytes)]
+            if offset + len(data) == _WINDOW_BYTES and len(data) < wanted_bytes:
+                data += self._window(number + 1)[: wanted_bytes - len(data)]
+            if len(data) >= wanted_bytes:
+                return data
+        first_block, offset = divmod(index.start, _BLOCK_BYTES)
+        count = math.ceil(index.stop / _BLOCK_BYTES) - first_block
+        data = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)[offset : offset + wanted_bytes]
+        if len(data) < wanted_bytes:
             self._raise_read_error(first_block, count)
         return data
+
+    def _window(self, number: int) -> bytes:
+        return _read_window(self._machine, self._path, self._version, number) if number else self._head.data
 
     def _raise_read_error(self, first_block: int, count: int) -> None:
         """Ask the host whether bytes are missing because of an error, and not because the file ends."""
@@ -78,7 +86,14 @@ class _RemoteFile:
             raise ValueError(error)
 
     def close(self) -> None:
-        self._cache.clear()
+        """Nothing is open."""
+
+
+@lru_cache(maxsize=_WINDOWS_KEPT)
+def _read_window(machine: Machine, path: str, _version: bytes, number: int) -> bytes:
+    """Read a part of a file once for each version of it. Every commit changes a meta page, and so the version."""
+    blocks = _WINDOW_BYTES // _BLOCK_BYTES
+    return read_blocks(machine, path, _BLOCK_BYTES, number * blocks, blocks)
 
 
 def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:

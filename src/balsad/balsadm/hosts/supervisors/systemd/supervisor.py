@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import PurePosixPath
-from typing import Final
+from typing import Any, Final
 
 from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -29,7 +29,15 @@ from balsad.balsadm.hosts.model.setting_places import SettingPlace
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
-from balsad.balsadm.hosts.supervisors.interface import LIFE_EVENTS, LOG_LINES, Denial, MemberState, RestartRecord, Scan
+from balsad.balsadm.hosts.supervisors.interface import (
+    DIAGNOSIS_LINES,
+    LIFE_EVENTS,
+    LOG_LINES,
+    Denial,
+    MemberState,
+    RestartRecord,
+    Scan,
+)
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
@@ -39,7 +47,10 @@ from balsad.balsadm.hosts.supervisors.systemd.unit_start import (
     find_denied_paths,
     find_start_fault,
     require_startable,
+    unit_fact,
 )
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -79,8 +90,23 @@ class SystemdSupervisor(ShellSupervisor):
     def functions(self) -> Script:
         return CONTROL
 
+    def diagnosis_facts(self) -> list[Fact[Any]]:
+        return [self._report_fact("unit_state"), self._log_fact(DIAGNOSIS_LINES)]
+
+    def restart_facts(self) -> list[Fact[Any]]:
+        return [self._report_fact("unit_restarts")]
+
+    def start_facts(self) -> list[Fact[Any]]:
+        return [unit_fact(self.host)]
+
+    def _report_fact(self, function: str) -> Fact[unit.Report]:
+        return Fact(CONTROL.call(function, unit=self.host.service), unit.Report, is_volatile=True)
+
+    def _log_fact(self, lines: int) -> Fact[list[str]]:
+        return Fact(CONTROL.call("unit_log", lines, unit=self.host.service), str.splitlines, is_volatile=True)
+
     def state(self) -> MemberState:
-        report = unit.Report(self._run("unit_state"))
+        report = read_fact(self._machine, self._report_fact("unit_state"))
         detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
         status = int(report["ExecMainStatus"] or 0)  # an exit code or a signal, as `detail` says
         exit_texts = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
@@ -101,7 +127,7 @@ class SystemdSupervisor(ShellSupervisor):
         )
 
     def liveness_without_process(self) -> Liveness:
-        report = unit.Report(self._run("unit_state"))
+        report = read_fact(self._machine, self._report_fact("unit_state"))
         if report["SubState"].startswith("auto-restart"):
             return Liveness.CRASH_LOOP
         has_job = report["Job"] not in ("", "0")  # a start may be queued behind other units
@@ -112,7 +138,7 @@ class SystemdSupervisor(ShellSupervisor):
         return Liveness.UNKNOWN
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
-        return self._run("unit_log", lines).splitlines()
+        return read_fact(self._machine, self._log_fact(lines))
 
     def memory_limit(self) -> SettingPlace | None:
         found = re.fullmatch(r"(\d+) (/.*)\n\s*(\w+)\s*=\s*(\d\S*)", self._run("unit_memory_limit"))
@@ -123,7 +149,7 @@ class SystemdSupervisor(ShellSupervisor):
 
     def restart_record(self) -> RestartRecord | None:
         """systemd counts restarts from version 235 on."""
-        report = unit.Report(self._run("unit_restarts"))
+        report = read_fact(self._machine, self._report_fact("unit_restarts"))
         count = int(report["NRestarts"] or 0)
         if report["SubState"] == "start":
             return RestartRecord(count=count, is_start_pending=True)

@@ -13,9 +13,10 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.interface import Denial, StartFault
-from balsad.balsadm.hosts.survey_cache import read_once, run_once
+from balsad.balsadm.hosts.survey_cache import read_fact
+from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.probe import Probe, probe_fact
 from balsad.balsadm.hosts.transport.script import Script, load_script
 
 _Test = tuple[str, Sequence[str]]
@@ -43,7 +44,7 @@ def require_startable(host: MemberHost) -> None:
         raise Problem("unit-transient", code=REFUSED, member=host.name, host=host.place, service=host.service)
     tests = [*_unit_tests(report), *_path_tests(report, host), *_condition_tests(files, host)]
     calls = tuple(Script().call("require", index, *test) for index, (_, test) in enumerate(tests))
-    probe = read_once(machine, calls, lambda: Probe(machine).ask(_SCRIPT.text, *calls))
+    probe = read_fact(machine, probe_fact(machine, _SCRIPT.text, *calls))
     if failed := [tests[int(index)][0] for index in probe.sections["failed"]]:
         facts = {"member": host.name, "host": host.place, "service": host.service, "directives": ", ".join(failed)}
         raise Problem("unit-cannot-start", code=REFUSED, **facts)
@@ -51,9 +52,12 @@ def require_startable(host: MemberHost) -> None:
 
 def _read_unit(host: MemberHost) -> tuple[unit.Report, str]:
     """All properties of the member's unit, and the text of its files."""
-    machine, script = machine_of(host), _SCRIPT.call("probe_unit", host.service)
-    probe = read_once(machine, script, lambda: Probe(machine).ask(script))
+    probe = read_fact(machine_of(host), unit_fact(host))
     return unit.Report(probe.text("report")), probe.text("files")
+
+
+def unit_fact(host: MemberHost) -> Fact[Probe]:
+    return probe_fact(machine_of(host), _SCRIPT.call("probe_unit", host.service))
 
 
 def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None:
@@ -89,8 +93,8 @@ def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denia
     if not report["User"] or has_other_view or is_privileged:
         return {}
     identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
-    output = run_once(machine_of(host), _SCRIPT.call("denied_paths", *paths, **identity))
-    return {path: Denial(kind) for kind, path in _DENIAL.findall(output)}
+    denials = read_fact(machine_of(host), Fact(_SCRIPT.call("denied_paths", *paths, **identity), _DENIAL.findall))
+    return {path: Denial(kind) for kind, path in denials}
 
 
 def _unit_tests(report: unit.Report) -> Iterator[_Test]:
