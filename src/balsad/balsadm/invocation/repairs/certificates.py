@@ -94,7 +94,7 @@ def replace_certificates(
 
 def editable_inventory(context: Context, cluster: ClusterClient, task: Task) -> Inventory:
     """Read all certificate files from the members' hosts. Raises Problem if `task` cannot be done there."""
-    members = inspect_members(context.session, cluster)
+    members = inspect_members(context.session, cluster, with_unstarted=True)  # a certificate may keep one out
     context.output.status("certs.reading")
     inventory = take_inventory(members, context.session.connection)
     planning.require_editable(inventory, task)
