@@ -147,3 +147,11 @@ def test_a_message_with_advice_quotes_another_without_its_advice(language):
 def test_the_last_line_of_a_failed_run_is_its_cause_unless_it_is_routine(line, is_cause):
     error = find_last_words([line, "etcd.service: Failed with result 'exit-code'.", "Failed to start etcd."])
     assert (error and error.line) == (line if is_cause else None)
+
+
+def test_a_fatal_error_of_etcd_3_4_is_found_although_its_line_has_no_level():
+    line = "cluster cannot be downgraded (current version: 3.4.23 is lower than determined cluster version: 3.5)."
+
+    error = find_last_words([line, "etcd.service: Main process exited, code=exited, status=1/FAILURE"])
+
+    assert (error.message_id, error.is_fatal) == ("version-incompatible", True)

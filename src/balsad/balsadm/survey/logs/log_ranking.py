@@ -307,12 +307,18 @@ def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:
 
 
 def find_last_words(lines: Sequence[str]) -> LoggedError | None:
-    """The last line of a run that has failed without a fatal line, as when a start script or the loader gives up."""
+    """The last line of a run that has failed without a fatal line, as when a start script or the loader gives up.
+
+    etcd 3.4 writes the level of a line only to the journal's fields, so this also finds its fatal errors.
+    """
     for line in reversed(lines):
         if line.strip() and not _OF_SYSTEMD.match(line):
-            # A known message that is no exit, such as a lost peer, only happens to be the last.
-            is_cause = not _NO_CAUSE.search(line) and not find_messages(line[:_LINE_CHARACTERS_MAX])
-            return LoggedError(line, None, is_fatal=True) if is_cause else None
+            messages = find_messages(line[:_LINE_CHARACTERS_MAX])
+            # A symptom, such as a lost peer, only happens to be the last.
+            is_symptom = bool(messages) and LoggedMessage(messages[-1]).rank is not _Rank.CAUSE
+            if is_symptom or _NO_CAUSE.search(line):
+                return None
+            return LoggedError(line, messages[-1].id if messages else None, is_fatal=True)
     return None
 
 

@@ -216,8 +216,9 @@ def _explain_silent_exit(diagnosis: MemberDiagnosis, state: MemberState, lines: 
     if state.last_exit:
         diagnosis = replace(diagnosis, state=f"{diagnosis.state}, {state.last_exit}")
     if not state.exit_message_id:
-        last_words = find_last_words(lines) if state.has_exited_with_error else None
-        return _with_error(diagnosis, last_words or find_repeated_stop(lines))
+        if state.has_exited_with_error:  # the supervisor says that it has failed, and the log at most why
+            return replace(_with_error(diagnosis, find_last_words(lines)), is_fatal=True)
+        return _with_error(diagnosis, find_repeated_stop(lines))
     # The start of an intact member also times out while there is no quorum.
     return replace(diagnosis, message_id=state.exit_message_id, is_fatal=state.exit_message_id != "unit-timeout")
 
