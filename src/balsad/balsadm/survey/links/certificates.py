@@ -16,6 +16,7 @@ from cryptography import x509
 
 from balsad.balsadm.base import pem
 from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES, FIRST_WITH_LIST, allowed_names
 from balsad.balsadm.survey.links.nodes import ADVERTISE_CLIENT, LISTEN_CLIENT, LISTEN_PEER, Node, leads_to, tcp_urls
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 
@@ -149,6 +150,9 @@ def _defects_as_client(node: Node, peers: Sequence[Node]) -> Iterator[BrokenLink
     for peer in (peer for peer in peers if _path(peer, "peer-trusted-ca-file")):
         if pem.CLIENT_AUTH not in pem.usages(chain[0]):
             yield node.broken(Cause.CERTIFICATE_USAGE, setting, file=file, usage=pem.CLIENT_AUTH)
-        allowed = peer.value("peer-cert-allowed-cn")
-        if allowed and name not in map(str.strip, allowed.split(",")):
-            yield node.broken(Cause.COMMON_NAME, setting, file=file, name=name or "-", other=peer.place, right=allowed)
+        allowed = peer.value(ALLOWED_NAMES)
+        if allowed and name not in allowed_names(allowed, peer.version):
+            facts = {"file": file, "name": name or "-", "other": peer.place, "right": allowed}
+            if name in allowed_names(allowed):
+                facts |= {"variant": "no-list", "version": peer.version, "minimum": FIRST_WITH_LIST}
+            yield node.broken(Cause.COMMON_NAME, setting, **facts)

@@ -19,6 +19,7 @@ from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.network import NetworkView, Port, view_network
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
@@ -52,6 +53,8 @@ class Node:
     server: EtcdServer | None = None
     """Its settings, if they were found."""
     view: NetworkView = field(default_factory=NetworkView)
+    version: str = ""
+    """The release of its program. It is read only if a setting's meaning depends on it, and is otherwise empty."""
     serves: bool = False
     is_running: bool = False
     is_new: bool = False
@@ -200,6 +203,9 @@ def read_nodes(nodes: Sequence[Node], *, connect_s: int = 2, connects_to_all: bo
             pid = server.pid if server else ""
             machine = machine_of(node.host)
             view = view_network(machine, names=names, ports=ports, files=files, connect_s=connect_s, pid=pid)
+            if server is not None and "," in server.flags.get(ALLOWED_NAMES, "") and not node.is_in_container:
+                release = supervisor_of(node.host).release_of(server.program)
+                node = replace(node, version="" if release is None else release.version)
         except Problem:  # the survey or the operation reports a host that fails
             return replace(node, host=None, server=None)
         return replace(node, host=None, server=None) if view.has_process_outside else replace(node, view=view)

@@ -25,6 +25,7 @@ TEXTS: Final[dict[str, str]] = {
     "evidence.certificate-date.early": "The certificate {file} on {machine} ({setting}) is not valid until {date} UTC. Check that host's clock.",
     "evidence.certificate-usage": "The certificate {file} on {machine} ({setting}) lacks the extended key usage {usage}.",
     "evidence.common-name": "The certificate {file} on {machine} has the common name {name}, but peer-cert-allowed-cn on {other} is {right}. Correct one of them.",
+    "evidence.common-name.no-list": "peer-cert-allowed-cn on {other} is {right}. etcd {version} takes that for one name, and so rejects the certificate of {machine}, which is named {name}. Set one name, or upgrade to {minimum} or later.",
     "evidence.client-url-copied": "{setting} on {machine} is {value}, which is the client URL of {other}. Set it to {right} in {place}.",
     "evidence.other-peer-url": "It is listed with the peer URL {listed}, but {name} on {machine} has {url}, in {place}.",
     "evidence.not-added": "{name} on {machine} is set up to join at {url}, but the member list lacks that URL. A new member needs `member add` first.",

@@ -25,6 +25,7 @@ TEXTS: Final[dict[str, str]] = {
     "evidence.certificate-date.early": "{machine} 上的证书 {file}（{setting}）在 {date} UTC 之前无效。请检查该主机的时钟。",
     "evidence.certificate-usage": "{machine} 上的证书 {file}（{setting}）缺少扩展密钥用途 {usage}。",
     "evidence.common-name": "{machine} 上的证书 {file} 的通用名称是 {name}，但 {other} 上的 peer-cert-allowed-cn 是 {right}。请更正其中之一。",
+    "evidence.common-name.no-list": "{other} 上的 peer-cert-allowed-cn 是 {right}。etcd {version} 会把它当作一个名称，因此拒绝 {machine} 名为 {name} 的证书。请只设置一个名称，或升级到 {minimum} 及更高版本。",
     "evidence.client-url-copied": "{machine} 上的 {setting} 是 {value}，而这是 {other} 的客户端 URL。请在 {place} 中将其设为 {right}。",
     "evidence.other-peer-url": "其登记的 peer URL 是 {listed}，但 {machine} 上的 {name} 使用 {url}，位于 {place}。",
     "evidence.not-added": "{machine} 上的 {name} 已配置为通过 {url} 加入，但成员列表中没有该 URL。新成员需要先执行 `member add`。",
