@@ -213,7 +213,14 @@ EXAMPLES = [
         "access-denied",
         THREE.etcdctl("endpoint", "status", endpoints=["https://10.0.0.3:2379"]),
     ),
-    (with_last(ONE_DOWN, is_zombie=True), "zombie", ONE_DOWN.etcdctl("member", "remove", "3")),
+    (with_last(ONE_DOWN, is_zombie=True), "zombie", "member remove 3 --gone"),
+    (
+        with_last(
+            replace(ONE_DOWN, members=tuple(replace(m, version="3.6.18") for m in ONE_DOWN.members)), is_zombie=True
+        ),
+        "zombie",
+        "recover reset --members m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380",
+    ),
     (replace(THREE, alarms={"0": "CORRUPT"}), "corrupt", THREE.etcdctl("endpoint", "hashkv")),
     (survey("up", "up", "misfed"), "incomplete-log", "recover reset"),
     (survey("up", "up", "miscopied"), "without-data", "recover member m3"),

@@ -2,12 +2,13 @@
 
 etcd 3.5 takes the member list from the v2 store, and 3.6 from the db, so zombies appear in snapshots and after an
 upgrade. They come from restores with etcdctl 3.4 and from `--force-new-cluster` before 3.5.22. A zombie must be
-removed, never replaced: its address may belong to a real member.
+removed, never replaced: its address may belong to a real member. etcd 3.6 cannot remove one: all members panic,
+because their v2 store lacks it. There, only a rebuild gets rid of it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -30,6 +31,11 @@ def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership
         return bool(used_urls.intersection(member.member.peerURLs)) or _has_left(member, statuses, recorded)
 
     return [member for member in statuses if member not in responding and is_zombie(member)]
+
+
+def can_remove_zombies(versions: Iterable[str]) -> bool:
+    """Whether members of these releases survive the removal of a zombie. Source: etcd RaftCluster.RemoveMember."""
+    return not any(version.startswith("3.6.") for version in versions)
 
 
 def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: Sequence[Membership]) -> bool:

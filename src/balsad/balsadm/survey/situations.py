@@ -248,7 +248,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A listed member has no client URL, and was not found serving",
             "`recover member`, or `member remove` if it is not needed",
         ),
-        TableRule(members.zombies, (Id.ZOMBIE,), "A removed member is listed again", "Remove the entry"),
+        TableRule(
+            members.zombies,
+            (Id.ZOMBIE,),
+            "A removed member is listed again",
+            "Remove the entry; on etcd 3.6, `recover reset`",
+        ),
         TableRule(
             members.deleted_files,
             (Id.FILES_DELETED, Id.ONLY_LOG_DELETED),

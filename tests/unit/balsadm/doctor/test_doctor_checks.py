@@ -166,7 +166,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "caller-silent": (replace(HEALTHY, silent_callers=("http://10.0.0.9:2380",)), "balsadm recover"),
     "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
     "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
-    "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),
+    "member-zombie": (with_member(3, **SILENT, is_zombie=True), "balsadm member remove 3"),
     "data-lost": (replace(HEALTHY, backup_findings=(DATA_LOST,)), "balsadm recover"),
     "backup-target-unreachable": (
         replace(HEALTHY, backups=None, unread=(Unread(source="backups", about="s3://b", reason="timed out"),)),
@@ -565,7 +565,7 @@ def test_status_reports_a_file_over_its_quota_before_the_next_write_raises_the_a
     assert (finding.key, finding.severity, finding.facts["state"]) == (("space-forecast", "etcd02"), "error", "full")
 
 
-@pytest.mark.parametrize("id", ["member-zombie", "learner-stuck", "url-scheme", "open-to-all"])
+@pytest.mark.parametrize("id", ["learner-stuck", "url-scheme", "open-to-all"])
 def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> None:
     planted = PLANTED[id][0]
     assert isinstance(planted, Facts)

@@ -17,6 +17,7 @@ from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.zombies import can_remove_zombies, find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -66,6 +67,9 @@ def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone
         return None
     member = select_member(members, name)
     others = [other for other in members if other is not member]
+    versions = [other.status.version for other in others if other.status is not None]
+    if member in find_zombies(members, session.recorded) and not can_remove_zombies(versions):
+        raise Problem("zombie-member", code=REFUSED, name=member.name, member_id=f"{member.member.ID:x}")
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
         problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)

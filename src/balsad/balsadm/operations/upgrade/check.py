@@ -83,9 +83,7 @@ class UpgradeCheck:
         statuses = self.cluster.probe()
         zombies = find_zombies(statuses, self.session.recorded)
         for zombie in zombies:
-            member_id = f"{zombie.member.ID:x}"
-            remedy = self.session.etcdctl("member", "remove", member_id)
-            yield _error("member-zombie", member_id, remedy, name=zombie.name)
+            yield _error("member-zombie", f"{zombie.member.ID:x}", balsadm("recover"), name=zombie.name)
         try:
             check_ready(self.cluster)
         except Problem as problem:

@@ -19,6 +19,7 @@ from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.zombies import can_remove_zombies
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.host import RejectedClients
 from balsad.balsadm.survey.table.actions import (
@@ -121,8 +122,14 @@ def zombies(case: Case) -> Iterator[Situation]:
 
     A zombie is a member that was removed, but has reappeared in the member list.
     """
-    for member in case.having(Condition.ZOMBIE):
-        yield Situation(SituationId.ZOMBIE, (member.id,), case.facts.etcdctl("member", "remove", member.id))
+    facts, listed = case.facts, case.having(Condition.ZOMBIE)
+    if can_remove_zombies(member.version for member in facts.responding):
+        for member in listed:
+            yield repaired_by(RemoveLost(member.id), SituationId.ZOMBIE, member.id)
+    elif listed:
+        real = replace(facts, members=tuple(member for member in facts.members if member not in listed))
+        rebuild = Reset(members=member_entries(real, ()))
+        yield repaired_by(rebuild, SituationId.ZOMBIE, *(member.id for member in listed), variant="rebuild")
 
 
 def deleted_files(case: Case) -> Iterator[Situation]:

@@ -230,7 +230,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.peer-port-dropped": "{member} runs, but the host of {other} cannot connect to {url}. Check the firewall, and the setting listen-peer-urls.",
     "problem.host-has-other-data": "{path} on {host} has data that this operation did not put there, so {member} was not started.",
     "finding.zombie-left-out": "{about} ({member_id}) is in the source's member list, but seems to have been removed (a zombie member). Check the members of the new cluster; --members sets them.",
-    "problem.zombie-member": "{name} ({member_id}) is a zombie member: it was removed earlier and reappeared in the member list. Nothing was changed. Remove it instead of replacing it: $ {etcdctl} member remove {member_id}",
+    "problem.zombie-member": "{name} ({member_id}) is a zombie member: it was removed earlier and reappeared in the member list. Nothing was changed. To take it out safely: $ balsadm recover",
     "problem.duplicate-members": "The member list has duplicate names or peer URLs, which suggests zombie members: {members}. Nothing was changed. Name the real members with --members NAME=PEER-URL,...",
     "finding.learner-becomes-voter": "{about} is a learner and will be a voter in the new cluster. To leave it out, list the other members with --only.",
     "problem.journal-damaged": "The journal of {repair} in {path} is damaged, so the operation cannot be resumed. No data directory was deleted. ¶Give it up: {next}",

@@ -223,6 +223,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unjoined.namesake": "The etcd on {host} has a duplicate name: {name} is already the member at {other}. Give it a name of its own, in its settings `name` and `initial-cluster`. ¶Then:",
     "otherwise.unjoined.namesake": "If it is not needed: {command}",
     "situation.zombie": "¶Do not recover it; remove it:",
+    "situation.zombie.rebuild": "etcd 3.6 crashes on every member if such an entry is removed. ¶Rebuild the cluster with its real members, which keeps all keys:",
     "situation.replacement": "¶Install {members} on its new host:",
     "situation.removed": "¶If {members} should be a member again:",
     "survey.awaits-lock": "Checking whether the rebuild is still running (at most {seconds} s).",

@@ -230,7 +230,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.peer-port-dropped": "{member} 正在运行，但 {other} 的主机无法连接 {url}。请检查防火墙和 listen-peer-urls 配置。",
     "problem.host-has-other-data": "{host} 上的 {path} 中有并非本次操作放入的数据，因此没有启动 {member}。",
     "finding.zombie-left-out": "{about}（{member_id}）在数据源的成员列表中，但似乎已被移除（僵尸成员）。请核对新集群的成员；可用 --members 指定。",
-    "problem.zombie-member": "{name}（{member_id}）是僵尸成员：它早已被移除，却又出现在成员列表中。未做任何更改。应移除而不是替换它：$ {etcdctl} member remove {member_id}",
+    "problem.zombie-member": "{name}（{member_id}）是僵尸成员：它早已被移除，却又出现在成员列表中。未做任何更改。要安全地将其去除：$ balsadm recover",
     "problem.duplicate-members": "成员列表中有重复的名称或 peer URL，可能存在僵尸成员：{members}。未做任何更改。请用 --members NAME=PEER-URL,... 指定真正的成员。",
     "finding.learner-becomes-voter": "{about} 是 learner，在新集群中将成为投票成员。如不需要它，请用 --only 列出其他成员。",
     "problem.journal-damaged": "{path} 中 {repair} 的操作日志已损坏，无法继续。没有删除任何数据目录。¶请放弃该操作：{next}",

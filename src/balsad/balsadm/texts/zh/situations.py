@@ -223,6 +223,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unjoined.namesake": "{host} 上的 etcd 名称重复：{name} 已是位于 {other} 的成员。请在它的 `name` 和 `initial-cluster` 设置中另取名称。¶然后：",
     "otherwise.unjoined.namesake": "如果不再需要它：{command}",
     "situation.zombie": "¶不要修复它，请将其移除：",
+    "situation.zombie.rebuild": "在 etcd 3.6 上移除这样的条目会使所有成员崩溃。¶请用真实成员重建集群，所有键都会保留：",
     "situation.replacement": "¶请在新主机上安装 {members}：",
     "situation.removed": "¶如果 {members} 应当重新成为成员：",
     "survey.awaits-lock": "正在检查重建是否仍在进行（最多 {seconds} 秒）。",
