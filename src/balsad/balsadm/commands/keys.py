@@ -17,6 +17,7 @@ from balsad.ctl.command import Command
 def commands() -> list[Command]:
     back = [point("to"), point("until"), switch("deleted-only"), switch("prefix")]
     back += [switch("without-lease"), switch("restore-leases"), number("max-txn-ops", 128)]
+    origin = {name: Maybe(str) for name in ("time", "time_after", "time_before", "timeline")}
     return [
         Subcommand(
             "get KEY",
@@ -69,8 +70,17 @@ def commands() -> list[Command]:
                 "revision": int,
                 "backup": str,
                 "more": bool,
-                "deletions": [{"first_revision": int, "last_revision": int, "count": int}],
-                "versions": [{"revision": int, "deleted": bool, "time": Maybe(str), **KEY_VERSION}],
+                "deletions": [
+                    {
+                        "first_revision": int,
+                        "last_revision": int,
+                        "count": int,
+                        "prefix": TEXT,
+                        "estimated": bool,
+                        **origin,
+                    }
+                ],
+                "versions": [{"revision": int, "deleted": bool, "point": Maybe(str), **origin, **KEY_VERSION}],
             },
         ),
         Subcommand(

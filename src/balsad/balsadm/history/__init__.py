@@ -1,9 +1,9 @@
 """Keys at any revision, from a running cluster, a backup or a file.
 
     state.py      `State`: the keys at a revision, and the versions of a key
-    live.py       `LiveState`, through etcd's public API
+    live.py       `LiveState`, through etcd's public API; live_deletions.py searches it for deletions
     file.py       `FileState`, from a db file that no member has open
-    segments.py   the versions of a key in the continuous backup
+    segments.py   the versions of a key, the deletions and their times in the continuous backup
     changes.py    the differences between two states
 
 No state builds an index: a query takes a few requests, or one pass over the file. The packages use them:

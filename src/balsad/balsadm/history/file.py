@@ -10,7 +10,6 @@ the last of its rows, and what a row is about can be seen from how its value beg
 from __future__ import annotations
 
 import os
-from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Any, Final, TypeVar
@@ -19,7 +18,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.opening.data_dir import refuse_running
 from balsad.balsadm.history.opening.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.history.state import Deletion, Version, merge_deletions
+from balsad.balsadm.history.state import UNKNOWN_TIME, Deletion, Version, deletions_of
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
@@ -51,6 +50,8 @@ class FileState:
         """Why the state may be read, but not written to a cluster."""
         self.time_s: float | None = None
         """When the cluster had this state, at the latest; None if that is not known."""
+        self.period = UNKNOWN_TIME
+        """The bounds of a time at which the cluster had this state. Unlike `time_s`, they are no assumption."""
         self.offload: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
         """Runs the queries, which take seconds, for a caller whose event loop must not block. One at a time."""
         self._is_verified = False
@@ -163,14 +164,15 @@ class FileState:
             for row in newest_first
         ]
 
-    async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
-        """The newest deletions below a prefix whose keys can still be read."""
+    async def deletions(self, prefix: bytes) -> list[Deletion]:
+        """The requests that have deleted keys below a prefix, as far as those keys can still be read."""
+        deleted: dict[int, list[bytes]] = {}
         with reading(self._path):
-            counts = Counter(
-                int.from_bytes(row[:8]) for _, row in self._scan_rows(prefix) if len(row) > _REVISION_BYTES
-            )
-        compacted = self.compacted
-        return merge_deletions(Deletion(at, at, count) for at, count in counts.items() if at > compacted)[:limit]
+            compacted = self.compacted
+            for key, row in self._scan_rows(prefix):
+                if len(row) > _REVISION_BYTES and (revision := int.from_bytes(row[:8])) > compacted:
+                    deleted.setdefault(revision, []).append(key)
+        return deletions_of(deleted)
 
     def _read(self, row: bytes) -> KeyValue:
         stored = self._view.get(schema.KEY, row)

@@ -9,13 +9,12 @@ A watch from an old revision would also work, but makes the server read everythi
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import get_page, is_too_large, read_mod_revisions
-from balsad.balsadm.history.state import Deletion, Version, merge_deletions
-from balsad.client import Client, get_request, prefix_end
+from balsad.balsadm.history.state import Version
+from balsad.client import Client, get_request
 from balsad.client.messages import KeyValue, RangeRequest, RangeResponse
 from balsad.errors import CompactedError, NoSpaceError, PermissionDeniedError, RequestError, TooManyOpsError
 
@@ -24,9 +23,6 @@ TXN_OPS: Final = 128
 """A server's default limit; batches shrink if a server accepts fewer."""
 PROBES: Final = 512
 """The number of revisions that are probed for an earlier generation of a key."""
-_COUNTS_MIN: Final = 16
-COUNTED_KEYS_MAX: Final = 1_000_000
-"""Beyond _COUNTS_MIN revisions, the search for deletions counts this many keys: about 0.3 s of etcd's CPU time."""
 
 
 class LiveState:
@@ -182,55 +178,8 @@ class LiveState:
             high = min([high, *(revision for revision in probes if revision > low)])
         return low
 
-    # ---- deletions below a prefix
 
-    async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
-        """The newest deletions below a prefix. Keys that were soon created again may be missed.
-
-        It counts the keys at many revisions, and then bisects wherever the count has fallen.
-        """
-        start, end = (prefix, prefix_end(prefix)) if prefix else (b"\0", b"\0")
-        present = await self._client.kv.get(start, end, limit=1, revision=self.revision, keys_only=True, timeout=CALL_S)
-        counts: dict[int, int] = {}
-
-        async def count(revision: int) -> int:
-            if revision not in counts:
-                response = await self._client.kv.get(start, end, revision=revision, count_only=True, timeout=CALL_S)
-                counts[revision] = response.count
-            return counts[revision]
-
-        async def first_below(bound: int, low: int, high: int) -> int:
-            """Bisect for a revision after `low` at which the count falls below `bound`."""
-            while high - low > 1:
-                middle = (low + high) // 2
-                if await count(middle) < bound:
-                    high = middle
-                else:
-                    low = middle
-            return high
-
-        # Each count goes through all keys of the prefix, so a larger prefix is probed at fewer revisions.
-        oldest = await first_revision(self._client, start, self.revision)
-        # If the keys were deleted and created again, the count was low just before the first key's creation.
-        before_recreation = [kv.create_revision - 1 for kv in present.kvs if kv.create_revision > oldest]
-        for revision in (*before_recreation, *_coarse_to_fine(oldest, self.revision)):
-            await count(revision)
-            if len(counts) >= _COUNTS_MIN and len(counts) * max(counts.values()) > COUNTED_KEYS_MAX:
-                break
-
-        deletions: list[Deletion] = []
-        for high, low in pairwise(sorted(counts, reverse=True)):
-            if (before := counts[low]) > (after := counts[high]):
-                # The count begins to fall at `first`, and has reached its lower value at `last`.
-                first = await first_below(before, low, high)
-                last = first if counts[first] <= after else await first_below(after + 1, first, high)
-                deletions = merge_deletions([*deletions, Deletion(first, last, counts[first - 1] - counts[last])])
-            if len(deletions) > limit:
-                break
-        return deletions[:limit]
-
-
-def _coarse_to_fine(first: int, last: int) -> list[int]:
+def coarse_to_fine(first: int, last: int) -> list[int]:
     """The revisions of `_probe_revisions`, in an order in which any number of the first ones cover the whole range."""
     near, spread = _near_revisions(first, last), _spread_revisions(first, last)
     ordered = [first, last]

@@ -8,16 +8,16 @@ A search may take long, so it takes a callback `is_late`, which says that the ca
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
 from balsad.balsadm.backup.catalog.chain import Gap, gaps
+from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
-from balsad.balsadm.backup.formats.segment import Moment, Segment, SegmentError, moments, whole_changes
+from balsad.balsadm.backup.formats.segment import Moment, Segment, SegmentError, whole_changes
 from balsad.balsadm.backup.formats.times import time_of_revision
-from balsad.balsadm.history.state import Deletion, Version
+from balsad.balsadm.history.state import Deletion, Period, Version, deletions_of
 from balsad.base.wire import uvarint
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
@@ -42,13 +42,22 @@ class StoredChanges:
         """Each segment that is used, with the store from which it is read."""
         self._damaged: list[Segment] = []
         """The unreadable segments. They only show how far back the history should reach."""
+        self._seen: list[tuple[int, int]] = []
+        """Times at which the cluster was read, each with the revision that it had."""
+        self._moments: dict[Segment, list[Moment]] = {}
 
-    def add(self, store: ChangeStore, segments: Sequence[Segment], damaged: Sequence[Segment] = ()) -> bool:
-        """Add those segments that have a revision which no earlier added one has. Returns whether there were any.
+    @property
+    def segments(self) -> list[Segment]:
+        return list(self._stores)
+
+    def add(self, store: ChangeStore, stored: StoredTimeline) -> bool:
+        """Add a timeline's segments that have a revision which no earlier added one has. Returns whether it has any.
 
         So the store that is added first is preferred for each revision.
         """
-        self._damaged += damaged
+        segments = stored.usable_segments
+        self._damaged += stored.damaged_segments
+        self._seen += [(seen.time_ms, seen.revision) for seen in stored.all_observations if seen.time_ms]
         missing = gaps(self._stores, 1, max((segment.last for segment in segments), default=0))
         count = len(self._stores)
         for segment in segments:
@@ -66,14 +75,39 @@ class StoredChanges:
         oldest = min((segment.first for segment in (*self._stores, *self._damaged)), default=last + 1)
         return gaps(self._stores, max(first, oldest), last)
 
+    def period(self, revision: int) -> Period:
+        """When a revision was written: its recorded time, or else the nearest ones around it. Raises Problem."""
+        if holders := [segment for segment in self._stores if segment.first <= revision <= segment.last]:
+            if moment := time_of_revision(self._moments_of(holders[0]), revision):
+                return period_of(moment)
+        earlier = [time_ms for time_ms, seen in self._seen if seen < revision]
+        if before := [segment for segment in self._stores if segment.last < revision]:
+            moment = self._moments_of(max(before, key=lambda segment: segment.last))[-1]
+            earlier.append(moment.since_ms or moment.time_ms)
+        later = [time_ms for time_ms, seen in self._seen if seen >= revision]
+        later += [segment.time_ms for segment in self._stores if segment.last >= revision]
+        earliest_ms, latest_ms = max(earlier, default=None), min(later, default=None)
+        if earliest_ms is not None and latest_ms is not None and earliest_ms >= latest_ms:
+            return Period()  # The clocks contradict each other.
+        return Period(earliest_ms, latest_ms)
+
+    def _moments_of(self, segment: Segment) -> list[Moment]:
+        if segment not in self._moments:
+            self._moments[segment] = self._stores[segment].moments(segment)
+        return self._moments[segment]
+
+
+def period_of(moment: Moment) -> Period:
+    """With `since_ms`, the archiver was disconnected or behind, so only a range of times is known."""
+    return Period(moment.since_ms or moment.time_ms, moment.time_ms)
+
 
 class History:
-    """Searches segments that one `ChangeStore` can read, newest first. The times that it has read are cached."""
+    """Searches segments that one `ChangeStore` can read, newest first."""
 
     def __init__(self, store: ChangeStore, segments: Sequence[Segment]) -> None:
         self._store = store
         self._segments = sorted(segments, key=lambda segment: segment.last, reverse=True)
-        self._moments: dict[Segment, list[Moment]] = {}
 
     def versions(self, key: bytes, before: int, limit: int, is_late: Callable[[], bool]) -> Found:
         """The newest `limit` versions of a key below a revision. The search ends once `is_late()`. Raises Problem."""
@@ -85,7 +119,6 @@ class History:
             if _may_contain(segment, data, needle):
                 try:
                     within = _versions(segment, data, key, before)
-                    self._moments[segment] = moments(data)
                 except SegmentError as error:
                     raise self._store.damaged(segment, error) from error
                 if within:
@@ -104,35 +137,23 @@ class History:
 
         The second value is as `Found.ended_ms`.
         """
-        counts: dict[int, int] = {}
+        deletions: dict[int, Deletion] = {}
         ended_ms = 0
         for segment, data in self._store.read_all(self._segments):
             try:
                 changes = whole_changes(segment, data) if _may_contain(segment, data, prefix) else ()
-                below = (change for change in changes if data.startswith(prefix, change.key_start, change.key_end))
-                # Replace the counts instead of adding them, because overlapping segments repeat a revision.
-                counts |= Counter(change.revision for change in below if change.is_deletion)
+                deleted: dict[int, list[bytes]] = {}
+                for change in changes:
+                    if change.is_deletion and data.startswith(prefix, change.key_start, change.key_end):
+                        deleted.setdefault(change.revision, []).append(data[change.key_start : change.key_end])
+                # Overlapping segments repeat a revision.
+                deletions |= {deletion.first: deletion for deletion in deletions_of(deleted)}
             except SegmentError as error:
                 raise self._store.damaged(segment, error) from error
             if is_late():
                 ended_ms = segment.time_ms
                 break
-        return [Deletion(revision, revision, count) for revision, count in counts.items()], ended_ms
-
-    def times(self, revisions: Iterable[int]) -> dict[int, int]:
-        """The times of revisions in milliseconds, without those that are unknown. Raises Problem."""
-        times_ms = {}
-        for revision in revisions:
-            holder = next((segment for segment in self._segments if segment.first <= revision <= segment.last), None)
-            if holder is None:
-                continue
-            if holder not in self._moments:
-                self._moments[holder] = self._store.moments(holder)
-            moment = time_of_revision(self._moments[holder], revision)
-            # With `since_ms`, the archiver was disconnected or behind, so only a range of times is known.
-            if moment is not None and not moment.since_ms:
-                times_ms[revision] = moment.time_ms
-        return times_ms
+        return list(deletions.values()), ended_ms
 
 
 def _may_contain(segment: Segment, data: bytes, needle: bytes) -> bool:

@@ -2,15 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
+from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.output.terminal import visible
 from balsad.client.messages import KeyValue
 
 _LOOP_GAP_MAX: Final = 20
 """The revisions that other clients may write between two deletions of one loop."""
+LOOP_KEYS_MIN: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """The bounds of a time, in milliseconds since 1970. They are equal if it was recorded, and None where unknown."""
+
+    earliest_ms: int | None = None
+    latest_ms: int | None = None
+
+    @property
+    def exact_ms(self) -> int | None:
+        return self.latest_ms if self.earliest_ms == self.latest_ms else None
+
+
+UNKNOWN_TIME: Final = Period()
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,34 +36,75 @@ class Version:
 
     revision: int
     kv: KeyValue | None
-    time_ms: int = 0
-    """The time of the change, in milliseconds since 1970; 0 if it was not recorded."""
+    time: Period = UNKNOWN_TIME
+    point: str = ""
+    """The value of `--at` that shows it, if the cluster's revision does not: `backup:NAME@REVISION`."""
+    timeline: str = ""
+    """The label of the earlier timeline that has it; empty for the cluster's own history."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Deletion:
-    """`count` keys were deleted in the revisions from `first` to `last`."""
+    """`count` keys were deleted in the revisions from `first` to `last`: by one request, or by a loop."""
 
     first: int
     last: int
     count: int
-    time_ms: int = 0
+    prefix: bytes
+    """What all these keys begin with."""
+    is_estimate: bool = False
+    """Whether only the number of keys is known to have fallen by `count`. More may have been deleted."""
+    time: Period = field(default=UNKNOWN_TIME, compare=False)
+    source: str = field(default="", compare=False)
+    """`backup:NAME`, if the revisions are those of that backup's timeline."""
+    timeline: str = field(default="", compare=False)
+    """The label of that timeline."""
 
     @property
     def is_key_by_key(self) -> bool:
         return self.count <= self.last - self.first + 1
 
+    @property
+    def is_one_key(self) -> bool:
+        """Whether `prefix` is the whole name of the only key."""
+        return self.count == 1 and not self.is_estimate
 
-def merge_deletions(deletions: Iterable[Deletion]) -> list[Deletion]:
-    """The newest first. A loop that deletes one key after the other counts as one deletion."""
-    merged: list[Deletion] = []
+    @property
+    def points(self) -> tuple[str, str]:
+        """The values of `--at` for the states before and after it."""
+        source = f"{self.source}@" if self.source else ""
+        return f"{source}{self.first - 1}", f"{source}{self.last}"
+
+
+def deletions_of(keys_by_revision: Mapping[int, Sequence[bytes]]) -> list[Deletion]:
+    """One deletion for each request, from the keys that it has deleted."""
+    return [Deletion(at, at, len(keys), common_start(keys)) for at, keys in keys_by_revision.items()]
+
+
+def merge_loops(deletions: Iterable[Deletion]) -> list[Deletion]:
+    """The newest first. A loop that deletes many keys of one top directory, one after the other, counts as one."""
+    runs: list[list[Deletion]] = []
+    open_runs: dict[bytes, list[Deletion]] = {}  # by top directory
     for deletion in sorted(deletions):
-        is_near = bool(merged) and deletion.first - merged[-1].last <= _LOOP_GAP_MAX
-        if is_near and deletion.is_key_by_key and merged[-1].is_key_by_key:
-            merged[-1] = replace(merged[-1], last=deletion.last, count=merged[-1].count + deletion.count)
+        directory = deletion.prefix[: deletion.prefix.find(b"/", 1) + 1]
+        run = open_runs.get(directory)
+        if not deletion.is_key_by_key:
+            runs.append([deletion])
+            open_runs.clear()  # The undo of a loop around it would undo it too.
+        elif run and deletion.first - run[-1].last <= _LOOP_GAP_MAX:
+            run.append(deletion)
         else:
-            merged.append(deletion)
-    return merged[::-1]
+            open_runs[directory] = [deletion]
+            runs.append(open_runs[directory])
+    return sorted((deletion for run in runs for deletion in _as_loop(run)), reverse=True)
+
+
+def _as_loop(run: list[Deletion]) -> list[Deletion]:
+    count = sum(deletion.count for deletion in run)
+    if count < LOOP_KEYS_MIN:
+        return run
+    prefix, is_estimate = common_start([part.prefix for part in run]), any(part.is_estimate for part in run)
+    return [replace(run[0], last=run[-1].last, count=count, prefix=prefix, is_estimate=is_estimate)]
 
 
 def is_prefix(name: bytes) -> bool:

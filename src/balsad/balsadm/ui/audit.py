@@ -22,8 +22,8 @@ async def page(visit: Visit) -> Page:
     filters = {name: query.text(name) for name in ("user", "call", "since", "until")}
     wanted = AuditFilter.asked(query.data("key"), **filters, refused=bool(query.text("refused")))
     entries = await visit.audit.search(wanted, SHOWN_MAX + 1)
-    rows = [_cells(visit, row_of(entry, texts)) for entry in entries[:SHOWN_MAX]]
-    columns = ("time", "who", "call", "what", "revision", "result")
+    rows = [_cells(visit, row_of(entry, wanted, texts)) for entry in entries[:SHOWN_MAX]]
+    columns = ("time", "who", "call", "subject", "revision", "result")
     title = texts("ui.tab.audit")
     return titled(
         title,
@@ -62,9 +62,10 @@ def _cells(visit: Visit, row: Row) -> list[Child]:
 def _target(target: Keys | str) -> Markup:
     if isinstance(target, str):
         return _text(target)
+    outcome = join(" ", tag("span", target.outcome, class_="badge")) if target.outcome else None
     if target.end is None:
-        return tag("a", key_text(target.key), href=link("/key", key=target.key))
-    return join(key_text(target.key), " .. ", key_text(target.end))
+        return join(tag("a", key_text(target.key), href=link("/key", key=target.key)), outcome)
+    return join(key_text(target.key), " .. ", key_text(target.end), outcome)
 
 
 def _text(text: str) -> Markup:

@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.changes import differences
-from balsad.balsadm.history.state import Deletion
+from balsad.balsadm.history.live_deletions import live_deletions
+from balsad.balsadm.history.state import Deletion, merge_loops
+from balsad.balsadm.ui.failures import failure_notice, retried
 from balsad.balsadm.ui.feed import REQUESTS_MAX, KeySpan, WriteRequest
 from balsad.balsadm.ui.layout import (
     choice,
     clock,
-    day_and_time,
     grouped,
     notice,
     prefix_field,
     sub,
     table,
     time_field,
+    time_of_change,
+    timeline_badge,
     titled,
     warnings,
 )
@@ -28,7 +30,7 @@ from balsad.balsadm.ui.markup import Child, Markup, hidden, join, key_text, link
 from balsad.balsadm.ui.pager import Pager
 from balsad.balsadm.ui.permitted import permitted
 from balsad.balsadm.ui.visit import OpenedState, Page, SearchResult, Visit
-from balsad.errors import PermissionDeniedError
+from balsad.errors import PermissionDeniedError, RequestError
 
 REFRESH_S: Final = 2
 DELETIONS_PER_PAGE: Final = 20
@@ -44,6 +46,7 @@ async def page(visit: Visit) -> Page:
     shows_deletions = visit.query.text("show") == "deletions"
     errors, refresh_s = {"from": "", "to": ""}, 0
     body: Child = None
+    has_failed = False
     try:
         if start or end:
             old, errors["from"] = await visit.open(start, prefix)
@@ -56,6 +59,8 @@ async def page(visit: Visit) -> Page:
             body, refresh_s = await _latest(visit, prefix), REFRESH_S
     except PermissionDeniedError as error:
         body = await permitted(visit, error, "/changes")
+    except RequestError as error:  # The form still leads to the backups.
+        body, has_failed = failure_notice(error, texts, visit.visitor), True
     form = tag(
         "form",
         hidden("show", "deletions") if shows_deletions else None,
@@ -71,7 +76,8 @@ async def page(visit: Visit) -> Page:
         (texts("ui.changes.latest"), link("/changes", prefix=prefix), is_list and not shows_deletions),
         (texts("ui.changes.deletions"), link("/changes", prefix=prefix, show="deletions"), is_list and shows_deletions),
     ]
-    return titled(texts("ui.tab.changes"), form, choice(views, texts("ui.changes.view")), body, refresh_s=refresh_s)
+    whole = titled(texts("ui.tab.changes"), form, choice(views, texts("ui.changes.view")), body, refresh_s=refresh_s)
+    return retried(whole) if has_failed else whole
 
 
 # ---- the latest requests
@@ -114,10 +120,10 @@ def _request_row(visit: Visit, request: WriteRequest) -> list[Child]:
     if keys.is_one_key:
         name = _key_link(keys.prefix)
     else:
-        name = _prefix_link(visit, keys.prefix, revision, revision)
+        name = _prefix_link(visit, keys.prefix, revision - 1, revision)
     deleted = request.by_kind.get("deleted")
-    undo = None if deleted is None else _undo_link(visit, deleted, revision, revision)
-    return [_time(request.at), badges, name, grouped(keys.count), grouped(revision), undo]
+    undo = None if deleted is None else _undo_link(visit, deleted, revision - 1, revision)
+    return [time_of_change(visit.texts, request.time), badges, name, grouped(keys.count), grouped(revision), undo]
 
 
 def _table(visit: Visit, rows: Sequence[Sequence[Child]], ids: Sequence[int]) -> Markup:
@@ -126,24 +132,17 @@ def _table(visit: Visit, rows: Sequence[Sequence[Child]], ids: Sequence[int]) ->
     return table(visit.texts, columns, [row[: len(columns)] for row in rows], visit.texts("ui.tab.changes"), ids)
 
 
-def _prefix_link(visit: Visit, prefix: bytes, first: int, last: int) -> Markup:
-    """A link to the keys that the revisions from `first` to `last` have changed."""
+def _prefix_link(visit: Visit, prefix: bytes, before: int | str, after: int | str) -> Markup:
+    """A link to the keys that were changed between two states."""
     text = join(key_text(prefix), "…") if prefix else visit.texts("ui.changes.show-keys")
-    return tag("a", text, href=link("/changes", prefix=prefix, from_=first - 1, to=last))
+    return tag("a", text, href=link("/changes", prefix=prefix, from_=before, to=after))
 
 
-def _undo_link(visit: Visit, deleted: KeySpan, first: int, last: int) -> Markup:
-    """A link to the preview that restores the keys which the revisions from `first` to `last` have deleted."""
+def _undo_link(visit: Visit, deleted: KeySpan, before: int | str, after: int | str) -> Markup:
+    """A link to the preview that restores the keys which were deleted between two states."""
     name = {"key" if deleted.is_one_key else "prefix": deleted.prefix}
-    target = link("/rollback", **name, to=first - 1, until=last, only="deleted")
+    target = link("/rollback", **name, to=before, until=after, only="deleted")
     return tag("a", visit.texts("ui.changes.undo"), href=target, class_="undo")
-
-
-def _time(at: datetime | None) -> str:
-    if at is None:
-        return ""
-    is_today = at.astimezone().date() == datetime.now(UTC).astimezone().date()
-    return clock(at) if is_today else day_and_time(at)
 
 
 # ---- earlier deletions
@@ -153,28 +152,33 @@ async def _deletions(visit: Visit, prefix: bytes) -> Markup:
     """The deletions in the whole history, as `balsadm history PREFIX` finds them."""
     texts, pager = visit.texts, Pager.of(visit, DELETIONS_PER_PAGE)
     state = await present(visit.client, prefix)
-    result = SearchResult(await state.deletions(prefix, pager.end + 1))
+    found = await live_deletions(visit.client, prefix, state.revision, pager.end + 1)
+    result = SearchResult(merge_loops(found)[: pager.end + 1])
     if visit.source is not None:
-        result = await visit.source.stored_deletions(prefix, result.items, state.revision, pager.end + 1)
+        result = await visit.source.stored_deletions(prefix, found, state.revision, pager.end + 1)
     deletions = pager.select(result.items)
-    rows = [_deletion_row(visit, prefix, deletion) for deletion in deletions]
+    rows = [_deletion_row(visit, deletion) for deletion in deletions]
     return join(
-        sub(texts("ui.changes.deletions-how")),
+        sub(texts("ui.changes.deletions-how" if visit.source else "ui.changes.deletions-live")),
         warnings(texts, result.notes),
         _table(visit, rows, [item.first for item in deletions]) if rows else notice(texts("ui.changes.no-deletions")),
         pager.links(len(result.items), is_total=len(result.items) <= pager.end),
     )
 
 
-def _deletion_row(visit: Visit, prefix: bytes, deletion: Deletion) -> list[Child]:
-    first, last = deletion.first, deletion.last
+def _deletion_row(visit: Visit, deletion: Deletion) -> list[Child]:
+    texts, first, last = visit.texts, deletion.first, deletion.last
+    before, after = deletion.points
+    keys, count = KeySpan(deletion.prefix, deletion.count, deletion.is_one_key), grouped(deletion.count)
+    can_be_opened = deletion.source or not deletion.timeline  # An earlier timeline needs a full backup.
+    name = _key_link(keys.prefix, before) if keys.is_one_key else _prefix_link(visit, keys.prefix, before, after)
     return [
-        _time(datetime.fromtimestamp(deletion.time_ms / 1000, UTC) if deletion.time_ms else None),
-        _badge(visit, "deleted"),
-        _prefix_link(visit, prefix, first, last),
-        grouped(deletion.count),
+        time_of_change(texts, deletion.time),
+        [_badge(visit, "deleted"), timeline_badge(texts, deletion.timeline)],
+        name if can_be_opened else key_text(keys.prefix),
+        texts("past.at-least", count=count) if deletion.is_estimate else count,
         grouped(first) if first == last else f"{grouped(first)} - {grouped(last)}",
-        _undo_link(visit, KeySpan(prefix, deletion.count), first, last),
+        _undo_link(visit, keys, before, after) if can_be_opened else None,
     ]
 
 

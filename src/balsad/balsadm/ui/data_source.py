@@ -24,7 +24,7 @@ from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
 from balsad.balsadm.history.opening.sources import Sources
-from balsad.balsadm.history.opening.stored_versions import search_segments, with_stored_deletions, with_stored_versions
+from balsad.balsadm.history.opening.whole_history import whole_deletions, whole_versions
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.texts import Texts
@@ -141,15 +141,10 @@ class ClusterDataSource:
         return await self._requests_by_prefix[prefix].get() or SearchResult(())
 
     async def stored_versions(
-        self, key: bytes, found: Sequence[Version], revision: int, limit: int
+        self, key: bytes, found: Sequence[Version], revision: int, limit: int, until: int
     ) -> SearchResult[Version]:
         def search(sources: Sources) -> Sequence[Version]:
-            versions = with_stored_versions(sources, key, found, revision, limit)
-            # Only a version from the backup has a time. The second search returns None if there are no stored changes.
-            has_used_backup = any(version.time_ms for version in versions)
-            if not has_used_backup and search_segments(sources, lambda _: True) is None:
-                sources.output.add_note("ui.key.backup-unavailable")
-            return versions
+            return whole_versions(sources, key, found, revision, limit, until)
 
         return await asyncio.to_thread(self._search, search)
 
@@ -157,7 +152,7 @@ class ClusterDataSource:
         self, prefix: bytes, found: Sequence[Deletion], revision: int, limit: int
     ) -> SearchResult[Deletion]:
         def search(sources: Sources) -> Sequence[Deletion]:
-            return with_stored_deletions(sources, prefix, found, limit, revision)
+            return whole_deletions(sources, prefix, found, revision, limit)
 
         return await asyncio.to_thread(self._search, search)
 

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.cluster.paging import common_start
+from balsad.balsadm.history.state import UNKNOWN_TIME, Period
 from balsad.client import Client
 from balsad.client.messages import Event
 from balsad.errors import CompactedError, RequestError
@@ -28,6 +29,8 @@ FIRST_REVISIONS: Final = 50
 HISTORY_WAIT_S: Final = 0.75
 BACKFILL_DELAY_S: Final = 0.25
 BACKFILL_S: Final = 30.0
+LIVE_MS: Final = 5000
+"""An open page reads the cluster's revision more often than this."""
 
 
 @dataclass(slots=True)
@@ -51,8 +54,8 @@ class WriteRequest:
     """The changes that one request has made under the watched prefix. Each request has its own revision."""
 
     revision: int
-    at: datetime | None
-    """None if the time is unknown: etcd's history has no timestamps."""
+    time: Period
+    """etcd's history has no timestamps, so it is known only for live and stored changes."""
     by_kind: dict[str, KeySpan] = field(default_factory=dict)
     """By the result of `change_kind`."""
 
@@ -67,6 +70,10 @@ class WriteRequest:
         spans = self.by_kind.values()
         count = sum(span.count for span in spans)
         return KeySpan(common_start([span.prefix for span in spans]), count, is_one_key=count == 1)
+
+
+def _now_ms() -> int:
+    return int(time.time() * 1000)
 
 
 def change_kind(*, is_deletion: bool, version: int) -> str:
@@ -92,6 +99,8 @@ class Feed:
         """The requests of the main watch, newest first."""
         self._older: deque[WriteRequest] = deque()
         """The requests of the backfill, newest first."""
+        self._reached: deque[tuple[int, int]] = deque([(revision, _now_ms())], maxlen=REQUESTS_MAX)
+        """The revisions that pages have read from the cluster, each with its time."""
         self._has_events = asyncio.Event()
         self.task = asyncio.ensure_future(self._run())
 
@@ -99,6 +108,16 @@ class Feed:
     def requests(self) -> list[WriteRequest]:
         """Newest first."""
         return [*self._newer, *self._older][:REQUESTS_MAX]
+
+    def note_revision(self, revision: int) -> None:
+        """Record that the cluster has this revision now."""
+        self._reached.append((revision, _now_ms()))
+
+    def _time_of_arrival(self, revision: int) -> Period:
+        """Now; or a range if the cluster was not heard from lately, so that the event may have been delayed."""
+        now_ms = _now_ms()
+        before_ms = next((at_ms for seen, at_ms in reversed(self._reached) if seen < revision), None)
+        return Period(now_ms if before_ms and now_ms - before_ms < LIVE_MS else before_ms, now_ms)
 
     async def wait_for_history(self) -> None:
         """Give the history a moment to arrive. etcd sends nothing if there is none."""
@@ -144,7 +163,9 @@ class Feed:
         kv = event.kv
         if not requests or requests[0].revision != kv.mod_revision:
             is_live = kv.mod_revision > self._opened_at
-            requests.appendleft(WriteRequest(kv.mod_revision, datetime.now(UTC) if is_live else None))
+            requests.appendleft(
+                WriteRequest(kv.mod_revision, self._time_of_arrival(kv.mod_revision) if is_live else UNKNOWN_TIME)
+            )
             self.count += is_live
             self._has_events.set()
         requests[0].add(kv.key, change_kind(is_deletion=event.type == Event.DELETE, version=kv.version))
@@ -170,6 +191,7 @@ class Feeds:
             feed = self._feeds[prefix] = Feed(self._client, prefix, revision)
             asyncio.get_running_loop().call_later(IDLE_S + 1, self._evict_idle)
         feed.used = time.monotonic()
+        feed.note_revision(revision)
         return feed
 
     def clear(self) -> None:

@@ -1,7 +1,8 @@
 """The page `/key`: one key's value in a readable form, and its versions with their differences. `/value` downloads it.
 
 URL parameters: `key`; `at`, an earlier state as for `--at` (called `when` here); `as`, the format; `versions`, how many
-are listed; `until`, the revision at which that list begins; `stored`, to search the continuous backup too.
+are listed; `until`, the revision at which that list begins; `stored`, to search the backups too; `of`, the
+state whose versions are listed, so that the list stays while its versions are opened.
 """
 
 from __future__ import annotations
@@ -11,18 +12,18 @@ import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote_from_bytes
 
+from balsad.balsadm.backup.catalog.chain import NO_LIMIT
 from balsad.balsadm.base.problem import Compacted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.ui.editor import is_editable
+from balsad.balsadm.ui.failures import failure_notice, retried
 from balsad.balsadm.ui.layout import (
     choice,
-    day_and_time,
     grouped,
     heading,
     key_head,
@@ -30,6 +31,8 @@ from balsad.balsadm.ui.layout import (
     past,
     sub,
     time_field,
+    time_of_change,
+    timeline_badge,
     titled,
     warnings,
 )
@@ -55,12 +58,17 @@ async def page(visit: Visit) -> Page:
     if not key:
         return titled(visit.texts("ui.no-page"), status=404)
     try:
-        opened, refused = await visit.open(when, key)
-        return await _read(visit, key, when, opened, refused)
+        try:
+            opened, refused = await visit.open(when, key)
+            return await _read(visit, key, when, opened, refused)
+        except RequestError as error:
+            return await unconfirmed_page(visit, error, key, lambda opened: _read(visit, key, when, opened))
     except PermissionDeniedError as error:
         return Page(plain(key), join(key_head(visit, key), await permitted(visit, error, "/keys")))
-    except RequestError as error:
-        return await unconfirmed_page(visit, error, key, lambda opened: _read(visit, key, when, opened))
+    except RequestError as error:  # The form still leads to a backup.
+        without_value = await _read(visit, key, when, None)
+        without_value.body = join(without_value.body, failure_notice(error, visit.texts, visit.visitor))
+        return retried(without_value)
 
 
 async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None, refused: str = "") -> Page:
@@ -81,10 +89,14 @@ async def _read(visit: Visit, key: bytes, when: str, opened: OpenedState | None,
     kv = (await opened.state.load([key])).get(key)
     limit = min(VERSIONS_MAX, visit.query.number("versions") or VERSIONS)
     # One more version than is shown gives the last row its difference, and reveals whether the list is cut.
-    history = await _find_versions(visit, key, opened, kv, limit + 1)
-    above_versions = join(form, await _stored_link(visit, opened), warnings(texts, history.notes))
+    listed = opened
+    if opened.is_from_file and (of := visit.query.text("of")):
+        listed = await visit.visitor.open(of, key, visit.source)
+    history = await _find_versions(visit, key, listed, kv if listed is opened else None, limit + 1)
+    above_versions = join(form, await _stored_link(visit, opened, listed), warnings(texts, history.notes))
     # Large values and many differences take a while: they must not block the event loop.
-    page = await asyncio.to_thread(_page, visit, key, kv, opened, history, limit, above_versions)
+    versions = await asyncio.to_thread(_versions, visit, key, history, limit, opened, listed, kv)
+    page = await asyncio.to_thread(_page, visit, key, kv, opened, join(above_versions, versions))
     size_bytes = sum(len(version.kv.value) for version in history.items if version.kv)
     if not opened.when and not visit.query.text("stored") and size_bytes <= REFRESHED_BYTES_MAX:
         page.refresh_s = REFRESH_S
@@ -105,24 +117,24 @@ async def _find_versions(
             versions = await earlier.state.history(key, limit)
     if not visit.query.text("stored") or visit.source is None or opened.is_from_file:
         return SearchResult(versions)
-    newest = until or max((version.revision for version in versions), default=opened.state.revision)
-    return await visit.source.stored_versions(key, versions, newest, limit)
+    newest = until or (await LiveState.at(visit.client, key)).revision
+    return await visit.source.stored_versions(key, versions, newest, limit, until or NO_LIMIT)
 
 
-async def _stored_link(visit: Visit, opened: OpenedState) -> Child:
-    """A link to versions from stored changes, which may take a moment to read."""
-    if visit.source is None or opened.is_from_file or visit.query.text("stored"):
+async def _stored_link(visit: Visit, opened: OpenedState, listed: OpenedState) -> Child:
+    """A link to the versions in the backups, which may take a moment to read."""
+    if visit.source is None or listed.is_from_file or visit.query.text("stored"):
         return None
     with suppress(Problem):  # if the target cannot be read, the link leads to that error
         listing = await visit.source.backups()
-        if listing is not None and listing.recovery_window is None:
+        if listing is not None and not listing.timelines:
             return None
-    return tag("p", tag("a", visit.texts("ui.key.stored"), href=_same_page(visit, opened, stored=1)))
+    return tag("p", tag("a", visit.texts("ui.key.stored"), href=_same_page(visit, opened.when, stored=1)))
 
 
-def _same_page(visit: Visit, opened: OpenedState, **changed: int) -> str:
-    """Return the URL of this page for the same state, with the parameters in `changed` replaced."""
-    return link("/key", **{**visit.query.parameters, "at": opened.when, **changed})
+def _same_page(visit: Visit, when: str, **changed: int | str) -> str:
+    """Return the URL of this page for a state, with the parameters in `changed` replaced."""
+    return link("/key", **{**visit.query.parameters, "at": when, **changed})
 
 
 async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, limit: int) -> Sequence[Version]:
@@ -140,15 +152,7 @@ async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, 
     return [*later, *await state.history(key, limit)][:limit]
 
 
-def _page(
-    visit: Visit,
-    key: bytes,
-    kv: KeyValue | None,
-    opened: OpenedState,
-    history: SearchResult[Version],
-    limit: int,
-    above_versions: Markup,
-) -> Page:
+def _page(visit: Visit, key: bytes, kv: KeyValue | None, opened: OpenedState, versions: Markup) -> Page:
     texts = visit.texts
     revision = grouped(opened.state.revision)
     body = join(
@@ -158,8 +162,7 @@ def _page(
         _value(visit, key, kv, opened.when) if kv else notice(texts("ui.key.none", revision=revision), "warn"),
         tag("h2", texts("ui.key.versions")),
         _audit_link(visit, key),
-        above_versions,
-        _versions(visit, key, history.items, limit, opened, kv) if history.items or not history.notes else None,
+        versions,
     )
     return Page(plain(key), body)
 
@@ -193,7 +196,7 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
     requested = visit.query.text("as")
     form = requested if requested in possible else possible[0]
     options = [
-        (texts(f"ui.form.{name}"), link("/key", key=key, at=when, as_=name), name == form)
+        (texts(f"ui.form.{name}"), _same_page(visit, when, **{"as": name}), name == form)
         for name in FORMATS
         if name in possible
     ]
@@ -224,28 +227,42 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
 
 
 def _versions(
-    visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: OpenedState, kv: KeyValue | None
-) -> Markup:
-    """Render the list of at most `limit` versions. The row of `kv`, the version that the page shows, is marked."""
-    texts = visit.texts
+    visit: Visit,
+    key: bytes,
+    history: SearchResult[Version],
+    limit: int,
+    opened: OpenedState,
+    listed: OpenedState,
+    kv: KeyValue | None,
+) -> Child:
+    """Render at most `limit` versions of `listed`. The row of `kv`, the version that `opened` has, is marked."""
+    versions = history.items
     if not versions:
-        return notice(texts("ui.key.no-versions"))
-    olders = [*versions[1:], None]
-    # The current version needs no restore link.
-    newest = None if opened.is_from_file or visit.query.number("until") else versions[0]
-    rows = [
-        _version(
+        return None if history.notes else notice(visit.texts("ui.key.no-versions"))
+    # The current version needs no restore link. In a list from the backups, the newest one may have been deleted since.
+    current = next((version for version in versions if not version.timeline), None)
+    if listed.is_from_file or visit.query.number("until") or (visit.query.text("stored") and (opened.when or not kv)):
+        current = None
+    rows = []
+    for version, older in zip(versions[:limit], [*versions[1:], None], strict=False):
+        # An earlier timeline can be opened only through one of its full backups.
+        at = version.point or ("" if version.timeline else listed.at(version.revision))
+        row = _version(
             visit,
             key,
             version,
             older,
-            at=opened.at(version.revision),
-            is_selected=kv is not None and version.revision == kv.mod_revision,
-            may_roll_back=visit.may_change and (version is not newest),
+            at=at,
+            of=listed.when if listed.is_from_file else "now",
+            is_selected=kv is not None and version.kv is not None and _is_same(kv, version.kv),
+            may_roll_back=visit.may_change and bool(at) and version is not current,
         )
-        for version, older in zip(versions[:limit], olders, strict=False)
-    ]
+        rows.append(row)
     return join(tag("ol", rows, class_="versions"), _more_versions(visit, versions, limit, opened, kv))
+
+
+def _is_same(kv: KeyValue, other: KeyValue) -> bool:
+    return (kv.mod_revision, kv.value) == (other.mod_revision, other.value)
 
 
 def _more_versions(
@@ -256,11 +273,14 @@ def _more_versions(
     if len(versions) <= limit:
         return None
     if limit < VERSIONS_MAX:
-        text, target = texts("ui.key.more-versions"), _same_page(visit, opened, versions=VERSIONS_MAX)
+        text, target = texts("ui.key.more-versions"), _same_page(visit, opened.when, versions=VERSIONS_MAX)
     else:
-        text, target = texts("ui.key.older-versions"), _same_page(visit, opened, until=versions[limit - 1].revision - 1)
+        text, target = (
+            texts("ui.key.older-versions"),
+            _same_page(visit, opened.when, until=versions[limit - 1].revision - 1),
+        )
     # Each version has its number, counted from the creation of the key.
-    total = max(candidate.version for candidate in (kv, *(version.kv for version in versions)) if candidate)
+    total = max((other.version for other in (kv, *(version.kv for version in versions)) if other), default=0)
     summary = tag("span", texts("ui.key.shown", count=limit, total=grouped(total)), class_="sub")
     if total <= limit:
         summary = tag("span", texts("ui.key.shown-of-more", count=limit), class_="sub")
@@ -276,20 +296,24 @@ def _version(
     older: Version | None,
     *,
     at: str,
+    of: str,
     is_selected: bool,
     may_roll_back: bool,
 ) -> Markup:
-    """Render one row of the list. `older` is the version before it, and `at` names the state at its revision."""
+    """Render one row of the list. `older` is the version before it, and `at` names the state at its revision.
+
+    `of` names the state whose versions are listed.
+    """
     texts = visit.texts
     name = tag("span", texts("ui.revision", revision=grouped(version.revision)))
-    when = day_and_time(datetime.fromtimestamp(version.time_ms / 1000, UTC)) if version.time_ms else None
+    when = [time_of_change(texts, version.time), timeline_badge(texts, version.timeline)]
     if version.kv is None:
         return tag(
             "li", name, when, tag("span", texts("past.is-deleted"), class_="badge bad"), data_id=version.revision
         )
     return tag(
         "li",
-        tag("a", name, href=link("/key", key=key, at=at), aria_current="true" if is_selected else None),
+        tag("a", name, href=_same_page(visit, at, of=of) if at else None, aria_current="true" if is_selected else None),
         when,
         tag("span", humanize_bytes(len(version.kv.value)), class_="sub"),
         _changed(visit, version.kv, older),

@@ -10,6 +10,8 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.opening.reporting import period_text
+from balsad.balsadm.history.state import UNKNOWN_TIME, Period
 from balsad.balsadm.output.faults import advised_sentences, fault_sentences, finding_from_json
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
@@ -97,7 +99,7 @@ def sub(*children: Child) -> Markup:
 _COLUMNS: Final = {
     **dict.fromkeys(("below", "db-size", "in-use", "keys", "revision", "size"), "n"),
     **dict.fromkeys(("age", "backup", "call", "change", "result", "time"), "s"),
-    "key": "k",
+    **dict.fromkeys(("key", "subject"), "k"),
 }
 """CSS classes of columns: numbers, short text, keys."""
 
@@ -115,7 +117,7 @@ def table(
     kinds = [_COLUMNS.get(column) for column in columns]
     names = [heading(texts, column) for column in columns]
     # On a phone, a row with a key is stacked: the key on a line of its own, and labeled cells below it.
-    is_stacked = "key" in columns
+    is_stacked = "k" in kinds
     labels = [name if is_stacked and kind == "n" else None for name, kind in zip(names, kinds, strict=True)]
     body_rows = [
         tag(
@@ -206,9 +208,10 @@ def past(visit: Visit, opened: OpenedState | None, path: str, **parameters: byte
         return None
     texts, revision = visit.texts, grouped(opened.state.revision)
     source, _, name = split_point(opened.when)[0].partition(":")
-    time_s = opened.state.time_s if isinstance(opened.state, FileState) else None
-    if source == "backup" and time_s is not None:
-        summary = texts("ui.past.backup", time=exact_time(time_s), revision=revision)
+    period = opened.state.period if isinstance(opened.state, FileState) else UNKNOWN_TIME
+    if source == "backup" and period != UNKNOWN_TIME:
+        text_id = "ui.past.backup-range" if period.exact_ms is None else "ui.past.backup"
+        summary = texts(text_id, time=period_text(texts, period, lambda ms: exact_time(ms / 1000)), revision=revision)
     elif source == "file" and name:
         summary = texts("ui.past.file", path=name, revision=revision)
     else:
@@ -268,6 +271,21 @@ def clock(at: datetime) -> str:
 
 def day_and_time(at: datetime) -> str:
     return f"{at.astimezone():%Y-%m-%d %H:%M}"
+
+
+def time_of_change(texts: Texts, period: Period) -> Child:
+    """The time of a change or its bounds, without the date if that is today."""
+
+    def write(time_ms: int) -> str:
+        return exact_time(time_ms / 1000).removeprefix(f"{datetime.now(UTC).astimezone():%Y-%m-%d} ")
+
+    text = period_text(texts, period, write)
+    return tag("span", text, class_="period") if text and period.exact_ms is None else text
+
+
+def timeline_badge(texts: Texts, timeline: str) -> Child:
+    """Marks a change from before a restore or a rebuild."""
+    return tag("span", texts("ui.earlier-timeline", timeline=timeline), class_="badge") if timeline else None
 
 
 def zone() -> str:

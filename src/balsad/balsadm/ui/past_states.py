@@ -97,7 +97,10 @@ class PastStates:
             if isinstance(opened, OpenedState):  # a state of the running cluster: there is no file to cache
                 return opened
             self._mark_used(opened)
-            return OpenedState(opened.state, opened.notes, opened.stable_name, opened.is_unchanged)
+            notes = opened.notes
+            # Later requests for this file have not asked for that time.
+            opened.notes = [note for note in notes if note.text_id != "past.moment"]
+            return OpenedState(opened.state, notes, opened.stable_name, opened.is_unchanged)
 
     def _find_cached(self, when: str) -> _OpenFile | None:
         """Close the files whose source has changed, and return the most recently used one that has the state `when`."""
@@ -122,7 +125,8 @@ class PastStates:
         if file.source_name.startswith(BACKUP):
             with closing(SilentContext(self._context)) as silent:
                 try:
-                    state.time_s = time_of_stored(silent.sources, file.source_name.removeprefix(BACKUP), revision)
+                    name = file.source_name.removeprefix(BACKUP)
+                    state.time_s, state.period = time_of_stored(silent.sources, name, revision)
                 except Problem as problem:
                     # A command would refuse this point. The UI still shows it, with the problem as its `defect`.
                     state.defect, state.time_s = problem, None
@@ -136,7 +140,12 @@ class PastStates:
         """
         is_unchanged = _change_detector(when)  # before the file is read, so that no change is missed
         with closing(SilentContext(self._context)) as silent, ExitStack() as resources:
-            state = state_in(resources, silent.sources, when, about)
+            try:
+                state = state_in(resources, silent.sources, when, about)
+            except Problem as problem:
+                if problem.facts.get("advice"):  # It is in the terminal's language, and speaks of a command.
+                    problem.facts["advice"] = Note("ui.past.accept", {"point": problem.facts["command"]})
+                raise
             # The silent context is about to close, so a live state must use the UI's own client.
             if isinstance(state, LiveState):
                 return OpenedState(state.through(self._client), silent.output.notes, str(state.revision))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from datetime import UTC, datetime
 from itertools import groupby
 from typing import Final
 
@@ -12,7 +11,8 @@ from balsad.balsadm.backup.formats.segment import Segment, SegmentError, moments
 from balsad.balsadm.backup.formats.times import time_of_revision
 from balsad.balsadm.history.opening.sources import Sources
 from balsad.balsadm.history.opening.stored_versions import search_segments
-from balsad.balsadm.history.segments import StoredChanges
+from balsad.balsadm.history.segments import StoredChanges, period_of
+from balsad.balsadm.history.state import UNKNOWN_TIME
 from balsad.balsadm.ui.feed import REQUESTS_MAX, WriteRequest, change_kind
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
@@ -53,8 +53,7 @@ def _requests_in(segment: Segment, data: bytes, prefix: bytes, before: int) -> l
     times, requests = moments(data), []
     for revision, changes in reversed(latest):
         moment = time_of_revision(times, revision)
-        at = None if moment is None or moment.since_ms else datetime.fromtimestamp(moment.time_ms / 1000, UTC)
-        request = WriteRequest(revision, at)
+        request = WriteRequest(revision, UNKNOWN_TIME if moment is None else period_of(moment))
         for change in changes:
             version = 0 if change.is_deletion else decode(KeyValue, data[change.start : change.end]).version
             kind = change_kind(is_deletion=change.is_deletion, version=version)

@@ -147,9 +147,9 @@ class DataSource(Protocol):
         """The latest write requests in the continuous backup; none while they are still being read."""
 
     async def stored_versions(
-        self, key: bytes, found: Sequence[Version], revision: int, limit: int
+        self, key: bytes, found: Sequence[Version], revision: int, limit: int, until: int
     ) -> SearchResult[Version]:
-        """Complete the versions that the cluster has up to `revision` with their times, and with compacted ones."""
+        """Complete the versions that the cluster has up to `revision` from the backups. See `whole_versions`."""
 
     async def stored_deletions(
         self, prefix: bytes, found: Sequence[Deletion], revision: int, limit: int

@@ -146,12 +146,12 @@ def test_history_combines_the_targets_and_names_the_revisions_that_it_lacks(site
     for path in early_segments:
         path.unlink()
 
-    assert [item["version"] for item in run("history", "key").json["result"]["versions"]] == [4, 3, 2]
+    assert [item["version"] for item in run("history", "key").json["result"]["versions"]] == [4, 3, 2, 1]
     assert [item["first_revision"] for item in run("history", "dir/").json["result"]["deletions"]] == [late - 1]
     shutil.rmtree(site.second)
-    for name in ("key", "dir/"):
+    for name, missing_until in {"key": late, "dir/": last}.items():
         notes = balsadm("history", name).error
-        assert str(site.second) in notes and f"{late - 1} to {late}" in notes
+        assert str(site.second) in notes and f"{late - 1} to {missing_until}" in notes
 
 
 def test_the_health_report_and_the_recovery_sheet_lead_to_the_newer_target(site: Site) -> None:

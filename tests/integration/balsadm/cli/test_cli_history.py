@@ -107,7 +107,9 @@ def test_history_lists_the_deletions_below_a_prefix(source, revisions):
     result = balsadm("history", "/app/", "-w", "json", *at(source)).json["result"]
 
     deleted = revisions["deleted"]
-    assert result["deletions"] == [{"first_revision": deleted, "last_revision": deleted, "count": 1}]
+    assert result["deletions"] == [
+        {"first_revision": deleted, "last_revision": deleted, "count": 1, "prefix": "/app/a", "estimated": False}
+    ]
 
 
 @pytest.mark.parametrize("is_one_request", [True, False])

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from balsad.balsadm.cluster import paging
-from balsad.balsadm.history import live
+from balsad.balsadm.history import live, live_deletions
 from balsad.client import Client, put_request
 from balsad.client.kv import KV
 from balsad.client.loops import SmallLoop
@@ -68,7 +68,8 @@ def test_a_scan_does_not_count_all_remaining_keys_for_each_page(client, counted,
 
 
 def test_a_deletion_in_a_large_prefix_is_found_with_few_counts_although_the_keys_are_back(client, counted, monkeypatch):
-    monkeypatch.setattr(live, "COUNTED_KEYS_MAX", 1000)
+    monkeypatch.setattr(live_deletions, "COUNTED_KEYS_MAX", 1000)
+    monkeypatch.setattr(live_deletions, "RECENT_REVISIONS", 10)
     keys = [b"/k/%04d" % number for number in range(300)]
     put(client, keys)
     for number in range(300):
@@ -78,7 +79,7 @@ def test_a_deletion_in_a_large_prefix_is_found_with_few_counts_although_the_keys
             put(client, keys)
     state = client.loop.run(live.LiveState.at(client, b"/k/"))
 
-    (deletion,) = client.loop.run(state.deletions(b"/k/", 10))
+    (deletion,) = client.loop.run(live_deletions.live_deletions(client, b"/k/", state.revision, 10))
 
     assert (deletion.first, deletion.last, deletion.count) == (deleted_at, deleted_at, 300)
     assert sum(counted) < 30 * len(keys)

@@ -407,7 +407,7 @@ def test_ui_shows_backups_and_their_contents(member: Member, tmp_path: Path, mon
         assert browser.text("pre.value") == "second"
         browser.click(".versions li:nth-child(2) a")
         assert browser.text("pre.value") == "first"
-        browser.click(".versions .button")
+        browser.click(".versions li:nth-child(2) .button")
         browser.run("document.querySelector('[name=name]').focus()")
         browser.type(member.endpoint)
         browser.press("Enter", loads=True)

@@ -158,7 +158,7 @@ def test_ui_pages_through_all_versions_of_a_key(session: tuple[Member, Pages, st
     second = pages.request(next_url, cookie=cookie).text
 
     assert "100 of the 103 versions" in first
-    assert "The backup was not searched" in second
+    assert "stored=1" in next_url
     assert [int(number) for number in re.findall(r'<li data-id="(\d+)"', first + second)] == revisions[::-1]
 
 

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from balsad.balsadm.history.audit_log.audit import AuditFilter, search
+from balsad.balsadm.history.audit_log.audit_rows import Keys, row_of
+from balsad.balsadm.texts import Texts
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 TXN = {
@@ -126,3 +128,29 @@ def test_a_deep_line_is_skipped_and_an_endless_one_is_refused(tmp_path):
     with pytest.raises(OSError, match="larger than the limit") as raised:
         search([str(path)], AuditFilter())
     assert raised.value.filename == str(path)
+
+
+def test_a_search_for_the_deleter_shows_what_each_request_did_to_the_key(tmp_path: Path) -> None:
+    others = [{"call": "Put", "key": f"/other{number}"} for number in range(5)]
+    deletion = {"call": "DeleteRange", "key": "/a", "deleted": 1}
+    log = write(
+        tmp_path / "audit.log",
+        entry(1, call="Txn", operations=[{"call": "Put", "key": "/a"}, {**deletion, "key": "/b"}]),
+        entry(2, call="Txn", operations=[*others, deletion]),
+        entry(3, call="DeleteRange", key="/a", deleted=0),
+        entry(4, call="LeaseRevoke", reason="expired", keys=["/b", "/a"], deleted=2),
+        entry(5, call="LeaseRevoke", keys=["/b"], deleted=3),
+        entry(6, call="LeaseRevoke", keys=["/b"], deleted=1),
+        entry(7, call="Txn", operations=[{"call": "DeleteRange", "key": "/a"}], result="PermissionDenied"),
+    )
+    wanted = AuditFilter(key=b"/a", call="delete")
+
+    found = search([str(log)], wanted, newest_first=False)
+
+    assert [row_of(match, wanted, Texts("en")).what for match in found] == [
+        (Keys(b"/a", outcome="deleted"),),
+        (Keys(b"/a", outcome="nothing deleted"),),
+        (Keys(b"/a", outcome="deleted"),),
+        ("2 more deleted keys that the log does not list",),
+        (Keys(b"/a", outcome="deletion requested"),),
+    ]

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsad.balsadm.ui.listing import Listing
+from balsad.balsadm.ui.readable_keys import KeyRange, parts_below
 
 KEYS = st.lists(st.text("ab/", max_size=6).map(str.encode), unique=True, max_size=40).map(sorted)
 
@@ -78,3 +79,17 @@ def test_ui_listing_in_progress_covers_only_the_prefixes_already_read() -> None:
         assert listing.covers(b"/b/")
 
     asyncio.run(check())
+
+
+def test_overlapping_permissions_give_each_key_of_a_prefix_once() -> None:
+    permitted = [
+        KeyRange(b"/a/", b"/a0"),
+        KeyRange(b"/a/x", b"/b/m"),
+        KeyRange(b"/b/c", b"/b/d"),
+        KeyRange(b"/c", b"\0"),
+    ]
+
+    assert parts_below(b"", permitted) == [KeyRange(b"/a/", b"/a0"), KeyRange(b"/a0", b"/b/m"), KeyRange(b"/c", b"\0")]
+    assert parts_below(b"/b/", permitted) == [KeyRange(b"/b/", b"/b/m")]
+    assert parts_below(b"/d/", permitted) == [KeyRange(b"/d/", b"/d0")]
+    assert parts_below(b"/0", permitted) == []

@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.backup.catalog.chain import NO_LIMIT
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.reading import facts_of, key_of, suggest_prefix
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history.file import FileState
-from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.live_deletions import live_deletions
 from balsad.balsadm.history.opening.points import BACKUP, FILE
-from balsad.balsadm.history.opening.reporting import time_text
-from balsad.balsadm.history.opening.stored_versions import with_stored_deletions, with_stored_versions
-from balsad.balsadm.history.state import State, Version
+from balsad.balsadm.history.opening.reporting import period_text, time_text
+from balsad.balsadm.history.opening.whole_history import whole_deletions, whole_versions
+from balsad.balsadm.history.state import UNKNOWN_TIME, Deletion, State, Version, merge_loops
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.k8s.stored import find_stored
@@ -46,58 +49,93 @@ def history(context: Context) -> None:
             rows.append((str(version.revision), "-", context.text("past.deleted")))
         else:
             rows.append((str(version.revision), str(version.kv.version), _preview(version.kv.value)))
-    if any(version.time_ms for version in versions):
-        rows = [(time_text(version.time_ms), *row) for version, row in zip(versions, rows, strict=True)]
-        context.output.table(("time", "revision", "version", "value"), rows, header=True)
-    else:
-        context.output.table(("revision", "version", "value"), rows, header=True)
+    _print_table(context, ("revision", "version", "value"), rows, versions)
     if len(found) > limit:
         context.output.say("past.more-versions", limit=limit)
-    last_put = next((version.revision for version in versions if version.kv is not None), 0)
-    if last_put:
-        context.output.say("past.history-next", key=quote(key), revision=last_put)
+    if last_put := next((version for version in versions if version.kv is not None), None):
+        context.output.say("past.history-next", key=quote(key), revision=last_put.point or last_put.revision)
+
+
+def _print_table(
+    context: Context, columns: tuple[str, ...], rows: list[tuple[str, ...]], changes: Sequence[Version | Deletion]
+) -> None:
+    """Print a row for each change, after its time and its earlier timeline if any change has one."""
+    if any(change.timeline for change in changes):
+        columns = ("timeline", *columns)
+        rows = [(change.timeline, *row) for change, row in zip(changes, rows, strict=True)]
+    if any(change.time != UNKNOWN_TIME for change in changes):
+        columns = ("time", *columns)
+        rows = [(period_text(context.text, change.time), *row) for change, row in zip(changes, rows, strict=True)]
+    context.output.table(columns, rows, header=True)
 
 
 def _versions(context: Context, state: State, key: bytes, limit: int) -> list[Version]:
-    found = context.session.call(state.history(key, limit))
-    if context.flags.text("at").startswith((BACKUP, FILE)):
+    found, when = context.session.call(state.history(key, limit)), context.flags.text("at")
+    if when.startswith((BACKUP, FILE)) or context.flag("timeline"):
         return found
-    return with_stored_versions(context.sources, key, found, state.revision, limit)
+    return whole_versions(context.sources, key, found, state.revision, limit, state.revision if when else NO_LIMIT)
+
+
+def _deletions(context: Context, state: State, prefix: bytes, limit: int) -> list[Deletion]:
+    session, when = context.session, context.flags.text("at")
+    if isinstance(state, FileState):
+        source = when.partition("@")[0] if when.startswith((BACKUP, FILE)) else ""
+        return [replace(deletion, source=source) for deletion in merge_loops(session.call(state.deletions(prefix)))]
+    found = session.call(live_deletions(session.client, prefix, state.revision, limit))
+    return merge_loops(found) if when else whole_deletions(context.sources, prefix, found, state.revision, limit)
 
 
 def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -> bool:
     """For a name that is no key. Returns False if no key below it is known to have been deleted."""
-    assert isinstance(state, LiveState | FileState)
-    when, output, found = context.flags.text("at"), context.output, []
+    output, found = context.output, []
     with suppress(NotPermitted):
-        found = context.session.call(state.deletions(prefix, limit + 1))
-        if not when:
-            found = with_stored_deletions(context.sources, prefix, found, limit + 1, state.revision)
+        found = _deletions(context, state, prefix, limit + 1)
     if not (deletions := found[:limit]):
         return False
-    listed = [{"first_revision": item.first, "last_revision": item.last, "count": item.count} for item in deletions]
-    output.result.update(versions=[], deletions=listed, more=len(found) > limit)
-    rows = [
-        (time_text(item.time_ms), f"{item.first}-{item.last}".removesuffix(f"-{item.first}"), str(item.count))
+    output.result.update(versions=[], deletions=list(map(_deletion_facts, deletions)), more=len(found) > limit)
+    rows: list[tuple[str, ...]] = [
+        (
+            f"{item.first}-{item.last}".removesuffix(f"-{item.first}"),
+            context.text("past.at-least", count=item.count) if item.is_estimate else str(item.count),
+            shown(item.prefix) + ("" if item.is_one_key else "..."),
+        )
         for item in deletions
     ]
-    output.table(("time", "revision-range", "deleted-keys"), rows, header=True)
+    _print_table(context, ("revision-range", "deleted-keys", "key"), rows, deletions)
     if len(found) > limit:
         output.say("past.more-versions", limit=limit)
     largest = max(deletions, key=lambda deletion: deletion.count)
-    source = f"{when.partition('@')[0]}@" if when.startswith((BACKUP, FILE)) else ""
-    points = ("--to", f"{source}{largest.first - 1}", "--until", f"{source}{largest.last}")
+    before, after = largest.points
+    # Between the steps of a loop, other clients may have deleted other keys.
+    name = prefix if largest.first == largest.last or b"\0" in largest.prefix else largest.prefix
     flags = context.given("target", "target-option", "identity", "timeline")
-    command = balsadm("rollback", os.fsdecode(prefix), "--prefix", *points, "--deleted-only", *flags)
+    points = ("--to", before, "--until", after)
+    command = balsadm("rollback", os.fsdecode(name), "--prefix", *points, "--deleted-only", *flags)
     output.say("past.deletions-next", revision=largest.first, command=output.advice(command))
     return True
 
 
-def _version_facts(one: Version) -> dict[str, object]:
-    facts: dict[str, object] = {"revision": one.revision, "deleted": one.kv is None}
-    if one.time_ms:
-        facts["time"] = time_text(one.time_ms, exact=True)
-    return facts if one.kv is None else {**facts, **facts_of(one.kv), "value": one.kv.value}
+def _deletion_facts(deletion: Deletion) -> dict[str, object]:
+    facts: dict[str, object] = {"first_revision": deletion.first, "last_revision": deletion.last}
+    facts |= {"count": deletion.count, "prefix": deletion.prefix, "estimated": deletion.is_estimate}
+    return facts | _origin_facts(deletion)
+
+
+def _version_facts(version: Version) -> dict[str, object]:
+    facts = {"revision": version.revision, "deleted": version.kv is None, **_origin_facts(version)}
+    if version.point:
+        facts["point"] = version.point
+    return facts if version.kv is None else {**facts, **facts_of(version.kv), "value": version.kv.value}
+
+
+def _origin_facts(change: Version | Deletion) -> dict[str, object]:
+    """The time of a change or its bounds, and its earlier timeline. What is unknown is left out."""
+    time = change.time
+    times = (
+        {"time": time.exact_ms} if time.exact_ms else {"time_after": time.earliest_ms, "time_before": time.latest_ms}
+    )
+    facts: dict[str, object] = {name: time_text(time_ms, exact=True) for name, time_ms in times.items() if time_ms}
+    return facts | {"timeline": change.timeline} if change.timeline else facts
 
 
 def _preview(value: bytes) -> str:

@@ -46,7 +46,9 @@ def run(context: Context) -> None:
     if not entries:
         context.output.say("audit.none" if paths else "audit.none-of-guards", files=", ".join(paths))
     context.output.table(
-        ("time", "who", "call", "what", "revision", "result"), [_row(context, entry) for entry in entries], header=True
+        ("time", "who", "call", "what", "revision", "result"),
+        [_row(context, entry, wanted) for entry in entries],
+        header=True,
     )
     if more:
         context.output.say("audit.more", limit=limit)
@@ -77,8 +79,8 @@ def _local_log(context: Context, *, is_needed: bool) -> list[str]:
     return []
 
 
-def _row(context: Context, entry: audit.Entry) -> tuple[str, ...]:
-    row = row_of(entry, context.text)
+def _row(context: Context, entry: audit.Entry, wanted: audit.AuditFilter) -> tuple[str, ...]:
+    row = row_of(entry, wanted, context.text)
     if row.lost:
         return row.time, "", "", context.text("audit.lost", count=row.lost)
     what = ", ".join(_plain(part) if isinstance(part, str) else _keys(part) for part in row.what)
@@ -87,7 +89,8 @@ def _row(context: Context, entry: audit.Entry) -> tuple[str, ...]:
 
 
 def _keys(keys: Keys) -> str:
-    return shown(keys.key) + (f" .. {shown(keys.end)}" if keys.end is not None else "")
+    name = shown(keys.key) + (f" .. {shown(keys.end)}" if keys.end is not None else "")
+    return f"{name} ({keys.outcome})" if keys.outcome else name
 
 
 def _plain(text: str) -> str:

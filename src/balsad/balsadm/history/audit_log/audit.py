@@ -30,10 +30,24 @@ from balsad.client.kv import prefix_end
 
 _ROTATED: Final = re.compile(r"-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d)\.\d{3}$")
 _GZIP: Final = b"\x1f\x8b"
-_RANGES: Final = (b'"range_end"', b'"base64"')
+_RANGES: Final = (b'"range_end"', b'"base64"', b'"keys"')
 """Markers of a line that may cover a key without containing it literally."""
 
+DELETE: Final = "DeleteRange"
+
 Entry = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """One operation of an entry on a key, or on the keys from it up to `end`."""
+
+    call: str
+    key: bytes | None
+    """None for those keys of a lease that the entry does not list. They may be any."""
+    end: bytes | None = None
+    deleted: int | None = None
+    """The number of keys that it has deleted; None unless it is a deletion whose result is known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,16 +89,27 @@ class AuditFilter:
         address = str(entry.get("address", ""))
         if self.address and self.address not in (address, address.rpartition(":")[0].strip("[]")):
             return False
-        if self.call and not any(self.call.lower() in name.lower() for name in calls(entry)):
-            return False
-        return self._touches(entry) if self.key or self.prefix else True
+        if self.key or self.prefix:
+            return bool(self.matching_effects(entry))
+        return any(self._is_call(name) for name in (*calls(entry), *(effect.call for effect in effects(entry))))
 
-    def _touches(self, entry: Entry) -> bool:
-        """Whether any key range of the entry includes the filter's key, or overlaps its prefix."""
+    def matching_effects(self, entry: Entry) -> list[Effect]:
+        """What an entry has done to the filter's keys. In a txn, the same operation must match the key and the call."""
+        is_whole_call = self._is_call(str(entry.get("call", "")))
+        touching = filter(self._touches, effects(entry))
+        return [effect for effect in touching if is_whole_call or self._is_call(effect.call)]
+
+    def _is_call(self, name: str) -> bool:
+        return self.call.lower() in name.lower()
+
+    def _touches(self, effect: Effect) -> bool:
+        """Whether its range includes the filter's key, or overlaps its prefix."""
+        if effect.key is None or not (self.key or self.prefix):
+            return True
+        end = effect.key + b"\0" if effect.end is None else _end(effect.end)
         if self.key:
-            return any(first <= self.key < end for first, end in ranges(entry))
-        stop = _end(prefix_end(self.prefix))
-        return any(first < stop and end > self.prefix for first, end in ranges(entry))
+            return effect.key <= self.key < end
+        return effect.key < _end(prefix_end(self.prefix)) and end > self.prefix
 
     @property
     def needle(self) -> bytes:
@@ -126,25 +151,28 @@ def calls(entry: Entry) -> list[str]:
     return [str(entry.get("call", "")), *(str(operation["call"]) for operation in entry.get("operations", ()))]
 
 
-def changed(entry: Entry) -> list[Entry]:
+def _changed(entry: Entry) -> list[Entry]:
     """The parts that have the keys: the entry itself, or of a txn its writes; its reads if it wrote nothing."""
     operations: list[Entry] = entry.get("operations", [])
     writes = [operation for operation in operations if operation["call"] != "Range"]
     return writes or operations or [entry]
 
 
-def ranges(entry: Entry) -> Iterator[tuple[bytes, bytes]]:
-    """The key ranges of an entry, each as its first key and its exclusive end.
+def effects(entry: Entry) -> Iterator[Effect]:
+    """The operations of an entry on keys. The end of a lease is a deletion of each of its keys.
 
     The keys in a transaction's conditions, and in the branch that was not taken, are left out.
     """
-    for operation in changed(entry):
+    has_succeeded = entry.get("result") == "OK"
+    for operation in _changed(entry):
         if "key" in operation:
-            key = bytes_of(operation["key"])
-            end = _end(bytes_of(operation["range_end"])) if "range_end" in operation else key + b"\0"
-            yield key, end
-    for key in entry.get("keys", ()):
-        yield bytes_of(key), bytes_of(key) + b"\0"
+            end = bytes_of(operation["range_end"]) if "range_end" in operation else None
+            deleted = operation.get("deleted") if has_succeeded else None
+            yield Effect(str(operation.get("call", "")), bytes_of(operation["key"]), end, deleted)
+    if keys := entry.get("keys"):
+        yield from (Effect(DELETE, bytes_of(key), deleted=1) for key in keys)
+        if (unlisted := entry.get("deleted", 0) - len(keys)) > 0:
+            yield Effect(DELETE, None, deleted=unlisted)
 
 
 def bytes_of(value: object) -> bytes:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from balsad.balsadm.history.audit_log.audit import Entry, bytes_of, changed
+from balsad.balsadm.history.audit_log.audit import DELETE, AuditFilter, Effect, Entry, bytes_of
+from balsad.balsadm.texts import Texts
 
 SHOWN_MAX: Final = 3
 # The fields of a request that are shown for an entry without keys.
@@ -33,6 +33,8 @@ class Keys:
 
     key: bytes
     end: bytes | None = None
+    outcome: str = ""
+    """What the request has done to them, unless its call says so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +54,12 @@ class Row:
     """If set, the row only reports that this many entries are missing."""
 
 
-def row_of(entry: Entry, texts: Callable[[str], str]) -> Row:
+def row_of(entry: Entry, wanted: AuditFilter, texts: Texts) -> Row:
+    """If the filter names keys, the row shows only what was done to those."""
     time = _local(str(entry["time"]))
     if "lost" in entry:
         return Row(time, lost=int(entry["lost"]))
-    subjects = _subjects(entry)
+    subjects = _subjects(entry, wanted, texts)
     after = entry.get("after")
     return Row(
         time,
@@ -83,16 +86,31 @@ def _who(entry: Entry) -> str:
     return f"{name}@{address}" if name and address else name or address
 
 
-def _subjects(entry: Entry) -> list[Keys | str]:
+def _subjects(entry: Entry, wanted: AuditFilter, texts: Texts) -> list[Keys | str]:
     """What an entry is about: its keys, or else the fields of its request."""
-    subjects: list[Keys | str] = [_keys(operation) for operation in changed(entry) if "key" in operation]
-    subjects += [Keys(bytes_of(key)) for key in entry.get("keys", ())]
+    subjects: list[Keys | str] = []
+    for effect in wanted.matching_effects(entry):
+        if effect.key is None:
+            subjects.append(texts("audit.unlisted", count=effect.deleted))
+        else:
+            subjects.append(Keys(effect.key, effect.end, _outcome(entry, effect, texts)))
     if not subjects:
         request: dict[str, Any] = entry.get("request", {})
         subjects += [f"{name}={request[name]}" for name in _NAMES if name in request]
         if "key" in request:
             subjects.append(_keys(request))
     return subjects
+
+
+def _outcome(entry: Entry, effect: Effect, texts: Texts) -> str:
+    if effect.deleted == 0:
+        return texts("audit.deleted-none")
+    if effect.deleted is not None:
+        return texts("audit.deleted") if effect.end is None else texts("audit.deleted-in-range", count=effect.deleted)
+    if "operations" not in entry:
+        return ""
+    kind = {"Put": "put", DELETE: "delete"}.get(effect.call, "read")
+    return texts(f"audit.{kind}-done" if entry.get("result") == "OK" else f"audit.{kind}-requested")
 
 
 def _keys(request: Entry) -> Keys:

@@ -13,7 +13,7 @@ The command line adds a missing prefix (`commands/flags.py`). The web UI does no
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -21,6 +21,8 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE
+from balsad.balsadm.backup.catalog.model import StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import UNREADABLE
 from balsad.balsadm.backup.configuration.selection import Targets, load_targets
 from balsad.balsadm.backup.restore_points.outcomes import (
     ExactPoint,
@@ -65,7 +67,8 @@ from balsad.balsadm.history.opening.sources import (
     snapshot_file,
     time_of_path,
 )
-from balsad.balsadm.history.state import State
+from balsad.balsadm.history.segments import StoredChanges
+from balsad.balsadm.history.state import UNKNOWN_TIME, Period, State
 
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
@@ -240,15 +243,35 @@ def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) 
     return from_backups(sources, targets, request, partial(_stored_state, files))
 
 
-def time_of_stored(sources: Sources, name: str, revision: int) -> float:
-    """The time that `backup:NAME@REVISION` gets when it is opened, without fetching it. Raises Problem."""
+def time_of_stored(sources: Sources, name: str, revision: int) -> tuple[float, Period]:
+    """The times that `backup:NAME@REVISION` gets when it is opened, without fetching it. Raises Problem."""
 
-    def read(source: BackupSource, request: Request) -> float:
+    def read(source: BackupSource, request: Request) -> tuple[float, Period]:
         point = source.resolve(request)
-        return source.last_current_s(replace(point, time_ms=source.time_of(point)), request)
+        return source.last_current_s(replace(point, time_ms=source.time_of(point)), request), _period(source, point)
 
     request = replace(request_for(sources, name), revision=revision, needs_users=False)
     return from_backups(sources, load_targets(sources.backups, name, scope=RESTORABLE), request, read)
+
+
+def changes_of(source: BackupSource, timelines: Sequence[StoredTimeline]) -> StoredChanges:
+    """The segments of timelines that continue each other."""
+    changes = StoredChanges()
+    for stored in timelines:
+        changes.add(source.store_of(stored), stored)
+    return changes
+
+
+def _period(source: BackupSource, point: ExactPoint) -> Period:
+    """When the cluster had a point's state: at the time of its full backup, or when its revision was written."""
+    base = point.chain.base
+    if point.revision == base.revision:
+        return Period(base.time_ms, base.time_ms)
+    for branch in source.history.branches():
+        if any(stored.timeline.id == point.stored.timeline.id for stored in branch):
+            with suppress(*UNREADABLE):
+                return changes_of(source, branch).period(point.revision)
+    return UNKNOWN_TIME
 
 
 def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> State:
@@ -262,7 +285,7 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     record_delivery(source.sources.output, source.history, point)
     report_choice(source.sources.output, source.history, request, point)
     state = files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
-    state.name, state.time_s = name, source.last_current_s(point, request)
+    state.name, state.time_s, state.period = name, source.last_current_s(point, request), _period(source, point)
     return state
 
 

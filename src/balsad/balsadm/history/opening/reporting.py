@@ -8,6 +8,7 @@ requested one: END means that it is the timeline's last state. `add_note` always
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import UTC, datetime
 
 from balsad.balsadm.backup.catalog.model import ClusterHistory
@@ -19,7 +20,9 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 )
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.history.state import Period
 from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.texts import Texts
 
 
 def time_text(time_ms: int, *, exact: bool = False) -> str:
@@ -27,6 +30,20 @@ def time_text(time_ms: int, *, exact: bool = False) -> str:
     if exact:
         return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     return format_local_time(time_ms / 1000) if time_ms else ""
+
+
+def period_text(texts: Texts, period: Period, write: Callable[[int], str] = time_text) -> str:
+    """A time, or the range in which it lies. Empty if nothing is known."""
+    if period.exact_ms is not None:
+        return write(period.exact_ms)
+    # Times are written to the second, so the upper bound is rounded up.
+    after = "" if period.earliest_ms is None else write(period.earliest_ms)
+    before = "" if period.latest_ms is None else write(period.latest_ms + 999)
+    if after and before:
+        return texts("past.time-between", after=after, before=before)
+    if after:
+        return texts("past.time-after", after=after)
+    return texts("past.time-before", before=before) if before else ""
 
 
 def record_request(output: Reporter, request: Request) -> None:

@@ -2,6 +2,7 @@
 
 A *segment* is a file of stored changes in a backup target. In the functions below, `found` is what the running
 cluster itself has returned. A search that reaches `LOOK_BACK_S` ends with a note about how far back it got.
+whole_history.py adds the full backups and the earlier timelines.
 """
 
 from __future__ import annotations
@@ -18,7 +19,6 @@ from balsad.balsadm.backup.restore_points.recency import is_abandoned
 from balsad.balsadm.base.problem import (
     Problem,
 )
-from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.opening.points import continued_targets
 from balsad.balsadm.history.opening.reporting import time_text
 from balsad.balsadm.history.opening.sources import (
@@ -27,7 +27,8 @@ from balsad.balsadm.history.opening.sources import (
 )
 from balsad.balsadm.history.opening.target_choice import report_target
 from balsad.balsadm.history.segments import History, StoredChanges
-from balsad.balsadm.history.state import Deletion, Version, merge_deletions
+from balsad.balsadm.history.state import Deletion, Version, merge_loops
+from balsad.balsadm.texts import Note
 
 T = TypeVar("T")
 LOOK_BACK_S: Final = 15.0
@@ -36,7 +37,7 @@ _RELISTINGS_MAX: Final = 3
 
 
 def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
-    """Search the running cluster's stored changes in all targets. None without any. Raises Problem.
+    """Search the running cluster's stored changes in all targets. None without a backup of it. Raises Problem.
 
     If a read fails, `search` is called again with each target alone.
     """
@@ -51,11 +52,11 @@ def _list_and_search(sources: Sources, search: Callable[[StoredChanges], T]) -> 
 
     A target is left out if it ends on a timeline that the newest target shows to be abandoned.
     """
-    targets = continued_targets(sources, needs_segments=True)
+    targets = continued_targets(sources, needs_segments=False)
     if targets is None:
         return None
     for url, unread in targets.problems.items():
-        reason = sources.output.text.reason(unread.id, unread.facts)
+        reason = unread.facts.get("reason") or Note(f"problem.{unread.id}", unread.facts)
         sources.output.add_note("finding.target-not-considered", url=url, reason=reason)
     newest, problems = newest_target(targets.readable), dict(targets.problems)
     current = [
@@ -88,7 +89,7 @@ def _search_in(
     for target in targets:
         source = BackupSource.of(sources, target)
         for stored in target.history.branches()[-1]:
-            is_needed = changes.add(source.store_of(stored), stored.usable_segments, stored.damaged_segments)
+            is_needed = changes.add(source.store_of(stored), stored)
             if is_needed and target not in used:
                 used.append(target)
     result = search(changes)
@@ -97,75 +98,65 @@ def _search_in(
     return result
 
 
-def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, first: int, last: int) -> None:
-    """Name the revisions from `first` to `last` that neither the segments nor the cluster have. Raises Problem."""
-    if not changes.missing(first, last):
-        return
-    oldest_live = sources.session.call(first_revision(sources.session.client, about or b"\0", last + 1))
-    for gap in changes.missing(first, oldest_live - 1):
-        sources.output.add_note("past.changes-missing", first=gap.first, last=gap.last)
+class Search:
+    """Searches of segments that share one time limit."""
 
+    def __init__(self, sources: Sources) -> None:
+        self._output = sources.output
+        self._deadline = time.monotonic() + LOOK_BACK_S
 
-def with_stored_deletions(
-    sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int, revision: int | None = None
-) -> list[Deletion]:
-    """Add to the deletions in the running cluster their times, and those that only the segments still have.
+    def is_late(self) -> bool:
+        return time.monotonic() > self._deadline
 
-    With the cluster's `revision`, the revisions that could not be searched are reported.
-    """
-    deletions = list(found)
-    times: dict[int, int] = {}
-
-    def search(changes: StoredChanges) -> None:
-        deadline = time.monotonic() + LOOK_BACK_S
-        histories = [History(store, segments) for store, segments in changes.runs()]
-        archived: set[Deletion] = set()
-        for history in histories:
-            within, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
-            archived.update(within)
-            if ended_ms:
-                sources.output.add_note("past.looked-back", time=time_text(ended_ms))
+    def deletions(self, changes: StoredChanges, prefix: bytes, found: Sequence[Deletion], limit: int) -> list[Deletion]:
+        """The newest deletions in the segments and in `found`, with their times. Raises Problem."""
+        exact = {deletion for deletion in found if not deletion.is_estimate}
+        for store, segments in changes.runs():
+            within, ended_ms = History(store, segments).deletions(prefix, self.is_late)
+            exact.update(within)
+            if self._has_ended(ended_ms):
                 break
-        # The cluster's own result wins where both have found a deletion.
-        others = [other for other in archived if not any(live.first <= other.first <= live.last for live in found)]
-        deletions[:] = merge_deletions([*found, *others])[:limit]
-        for history in histories:
-            times.update(history.times(deletion.first for deletion in deletions))
-        if revision is not None:
-            first = deletions[-1].first if len(deletions) >= limit else 1
-            _report_missing(sources, changes, prefix, first, revision)
+        deletions = exact
+        for estimate in (deletion for deletion in found if deletion.is_estimate):
+            covered = {deletion for deletion in exact if estimate.first <= deletion.first <= estimate.last}
+            if sum(deletion.count for deletion in covered) < estimate.count:  # The segments lack some of it.
+                deletions = deletions - covered | {estimate}
+        return [replace(deletion, time=changes.period(deletion.first)) for deletion in merge_loops(deletions)[:limit]]
 
-    try:
-        search_segments(sources, search)
-    except Problem as problem:
-        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
-    return [replace(deletion, time_ms=times.get(deletion.first, deletion.time_ms)) for deletion in deletions]
+    def versions(
+        self, changes: StoredChanges, key: bytes, found: Sequence[Version], revision: int, limit: int
+    ) -> list[Version]:
+        """`found`, and the older versions up to `revision` in the segments, with their times. Raises Problem."""
+        versions = list(found)
+        for store, segments in changes.runs():
+            if len(versions) < limit:
+                before = versions[-1].revision if versions else revision + 1
+                older = History(store, segments).versions(key, before, limit - len(versions), self.is_late)
+                versions += older.versions
+                if self._has_ended(older.ended_ms):
+                    break
+        return [replace(version, time=changes.period(version.revision)) for version in versions]
+
+    def _has_ended(self, ended_ms: int) -> bool:
+        if ended_ms:
+            self._output.add_note("past.looked-back", time=time_text(ended_ms))
+        return bool(ended_ms)
 
 
 def with_stored_versions(
     sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int
 ) -> list[Version]:
-    """Add to versions of a key of the running cluster their times, and older versions from the segments."""
-    versions = list(found)
-    times: dict[int, int] = {}
+    """Add the older versions in the segments. Their revisions are all those of the running cluster's history."""
+    return complete(sources, lambda changes: Search(sources).versions(changes, key, found, revision, limit), found)[0]
 
-    def search(changes: StoredChanges) -> None:
-        deadline = time.monotonic() + LOOK_BACK_S
-        versions[:] = found  # the search may be repeated after a failure
-        for store, segments in changes.runs():
-            history = History(store, segments)
-            if len(versions) < limit and time.monotonic() < deadline:
-                before = versions[-1].revision if versions else revision + 1
-                older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
-                versions.extend(older.versions)
-                if older.ended_ms:
-                    sources.output.add_note("past.looked-back", time=time_text(older.ended_ms))
-            times.update(history.times([version.revision for version in versions if version.revision not in times]))
-        first = versions[-1].revision if len(versions) >= limit else 1
-        _report_missing(sources, changes, key, first, found[-1].revision - 1 if found else revision)
 
+def complete(
+    sources: Sources, search: Callable[[StoredChanges], list[T]], found: Sequence[T]
+) -> tuple[list[T], StoredChanges]:
+    """The result of a search with the segments that it has read. Without segments, or after a failure, `found`."""
     try:
-        search_segments(sources, search)
+        if result := search_segments(sources, lambda changes: (search(changes), changes)):
+            return result
     except Problem as problem:
         sources.output.add_note(f"problem.{problem.id}", **problem.facts)
-    return [replace(version, time_ms=times.get(version.revision, version.time_ms)) for version in versions]
+    return list(found), StoredChanges()

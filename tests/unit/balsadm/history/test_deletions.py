@@ -1,0 +1,21 @@
+"""Which deleting requests share a row."""
+
+from balsad.balsadm.history.state import deletions_of, merge_loops
+
+
+def rows(keys_by_revision):
+    return [(row.first, row.last, row.count, row.prefix) for row in merge_loops(deletions_of(keys_by_revision))]
+
+
+def test_a_few_requests_stay_apart():
+    assert rows({5: [b"/a/1"], 6: [b"/a/2"]}) == [(6, 6, 1, b"/a/2"), (5, 5, 1, b"/a/1")]
+
+
+def test_a_loop_is_one_row_without_the_deletions_of_other_directories():
+    loop = {2 * number: [b"/a/%d" % number] for number in range(1, 13)}
+    assert rows({**loop, 7: [b"/lock/x"]}) == [(7, 7, 1, b"/lock/x"), (2, 24, 12, b"/a/")]
+
+
+def test_a_request_for_several_keys_is_never_part_of_a_loop():
+    loop = {number: [b"/a/%d" % number] for number in range(1, 22)}
+    assert rows({**loop, 11: [b"/a/x1", b"/a/x2"]}) == [(12, 21, 10, b"/a/"), (11, 11, 2, b"/a/x"), (1, 10, 10, b"/a/")]
