@@ -81,7 +81,7 @@ def deletions_of(keys_by_revision: Mapping[int, Sequence[bytes]]) -> list[Deleti
     return [Deletion(at, at, len(keys), common_start(keys)) for at, keys in keys_by_revision.items()]
 
 
-def merge_loops(deletions: Iterable[Deletion]) -> list[Deletion]:
+def merge_loops(deletions: Iterable[Deletion], keys_min: int = LOOP_KEYS_MIN) -> list[Deletion]:
     """The newest first. A loop that deletes many keys of one top directory, one after the other, counts as one."""
     runs: list[list[Deletion]] = []
     open_runs: dict[bytes, list[Deletion]] = {}  # by top directory
@@ -96,12 +96,12 @@ def merge_loops(deletions: Iterable[Deletion]) -> list[Deletion]:
         else:
             open_runs[directory] = [deletion]
             runs.append(open_runs[directory])
-    return sorted((deletion for run in runs for deletion in _as_loop(run)), reverse=True)
+    return sorted((deletion for run in runs for deletion in _as_loop(run, keys_min)), reverse=True)
 
 
-def _as_loop(run: list[Deletion]) -> list[Deletion]:
+def _as_loop(run: list[Deletion], keys_min: int) -> list[Deletion]:
     count = sum(deletion.count for deletion in run)
-    if count < LOOP_KEYS_MIN:
+    if count < keys_min:
         return run
     prefix, is_estimate = common_start([part.prefix for part in run]), any(part.is_estimate for part in run)
     return [replace(run[0], last=run[-1].last, count=count, prefix=prefix, is_estimate=is_estimate)]

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import groupby
 from typing import Final
 
 from balsad.balsadm.backup.catalog.chain import NO_LIMIT
@@ -104,15 +105,23 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
     _print_table(context, ("revision-range", "deleted-keys", "key"), rows, deletions)
     if len(found) > limit:
         output.say("past.more-versions", limit=limit)
-    largest = max(deletions, key=lambda deletion: deletion.count)
+    _suggest_undo(context, prefix, deletions)
+    return True
+
+
+def _suggest_undo(context: Context, prefix: bytes, deletions: Sequence[Deletion]) -> None:
+    """Print the command that undoes the largest deletion. That may be a loop too short to share a row."""
+    by_timeline = groupby(deletions, lambda deletion: deletion.timeline)
+    loops = (loop for _, rows in by_timeline for loop in merge_loops(rows, keys_min=2))
+    largest = max(loops, key=lambda deletion: deletion.count)
     before, after = largest.points
     # Between the steps of a loop, other clients may have deleted other keys.
     name = prefix if largest.first == largest.last or b"\0" in largest.prefix else largest.prefix
     flags = context.given("target", "target-option", "identity", "timeline")
     points = ("--to", before, "--until", after)
     command = balsadm("rollback", os.fsdecode(name), "--prefix", *points, "--deleted-only", *flags)
-    output.say("past.deletions-next", revision=largest.first, command=output.advice(command))
-    return True
+    text_id = "past.deletions-next" if largest.first == largest.last else "past.loop-next"
+    context.output.say(text_id, revision=largest.first, last=largest.last, command=context.output.advice(command))
 
 
 def _deletion_facts(deletion: Deletion) -> dict[str, object]:

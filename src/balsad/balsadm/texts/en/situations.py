@@ -290,7 +290,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.went-back.index": "The log of {about} ends at index {present}, but was at index {earlier} at {seen_at}. Its members have started on empty directories or on old data.",
     "finding.went-back.history": "{about} no longer has the history that balsadm saw at {seen_at}: it has reached revision {earlier} again, with other keys. Its members have started on empty directories or on old data.",
     "situation.went-back": "Check the members' data-dir setting and their disks. ¶If the data is gone, name a snapshot file, a backup or a copied data directory:",
-    "otherwise.went-back": "If the cluster was recreated on purpose, keep it as it is:",
+    "otherwise.went-back": "If the cluster was recreated on purpose, keep it as it is: {command}",
     "problem.record-unwritable": "Could not record the choice in {path}. Run the command as the owner of that directory.",
     "finding.caller-silent": "{about} keeps calling {member} as its peer, but is no member and does not respond. {member} may have started empty, and {about} may have the data. ¶To examine that host:",
     "finding.caller-silent.unexamined": "{about} keeps calling {member} as its peer, but is no member and could not be examined. {member} may have started empty, and {about} may have the data. If that etcd is not needed, stop it. ¶Otherwise make this test work, or run `recover` on that host:",

@@ -275,4 +275,5 @@ TEXTS: Final[dict[str, str]] = {
     "ui.past.accept": " To see the nearest known state, enter `{point}`.",
     "ui.earlier-timeline": "timeline {timeline}",
     "ui.changes.deletions-live": "Deletions since the cluster's last compaction; backups are not searched here. A loop over many keys is one row. Older small deletions may be missed; enter a prefix to find them.",
+    "past.loop-next": "To bring back the keys that revisions {revision} to {last} have deleted, and change no other key: {command}",
 }

@@ -290,7 +290,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.went-back.index": "{about} 的日志止于索引 {present}，而在 {seen_at} 已到索引 {earlier}。它的成员是在空目录或旧数据上启动的。",
     "finding.went-back.history": "{about} 已不再具有 balsadm 在 {seen_at} 见到的历史：它再次到达了修订版本 {earlier}，但键不同。它的成员是在空目录或旧数据上启动的。",
     "situation.went-back": "请检查成员的 data-dir 配置和磁盘。¶如果数据已不存在，请指定快照文件、备份或复制出的数据目录：",
-    "otherwise.went-back": "如果集群是有意重新创建的，请保持现状：",
+    "otherwise.went-back": "如果集群是有意重新创建的，请保持现状：{command}",
     "problem.record-unwritable": "无法将此选择记录到 {path}。请以该目录所有者的身份运行此命令。",
     "finding.caller-silent": "{about} 不断以对等成员的身份连接 {member}，但它不是成员，也没有响应。{member} 可能是以空数据启动的，而 {about} 可能还有数据。¶要检查该主机：",
     "finding.caller-silent.unexamined": "{about} 不断以对等成员的身份连接 {member}，但它不是成员，且无法检查。{member} 可能是以空数据启动的，而 {about} 可能还有数据。如果不需要那个 etcd，请停止它。¶否则请使以下测试成功，或在该主机上运行 `recover`：",

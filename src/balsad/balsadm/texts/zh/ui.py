@@ -275,4 +275,5 @@ TEXTS: Final[dict[str, str]] = {
     "ui.past.accept": "如需查看最接近的已知状态，请输入 `{point}`。",
     "ui.earlier-timeline": "时间线 {timeline}",
     "ui.changes.deletions-live": "集群上次压缩之后的删除操作，此处不搜索备份。逐个删除大量键的循环合并为一行。较早的少量删除可能被漏掉，输入前缀可以找到它们。",
+    "past.loop-next": "如需恢复修订版本 {revision} 到 {last} 所删除的键，且不改动其他键：{command}",
 }
