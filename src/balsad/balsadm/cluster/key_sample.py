@@ -4,6 +4,7 @@ A cluster that has started empty soon passes any recorded revision, so that numb
 the first keys in order. The first row that applies shows whether a member continues the history that it was taken from:
 
     the member                                                               its history is
+    has more new revisions than log entries                                  unknown: a restore has raised its revision
     can still read the sample's revision                                     the same if the keys there are the same
     runs on a restore, whose log is shorter than its revision                unknown: a restore may return any key
     has a key that is older than the sample, and that the sample must have   another
@@ -96,6 +97,8 @@ def contradicts_after_compaction(sample: KeySample, present: Sequence[KeyValue],
 async def has_other_history(client: Client, member: MemberStatus, sample: KeySample) -> bool:
     """Whether a member is known not to continue the sample's history. Raises RequestError."""
     assert member.status is not None
+    if member.revision - sample.revision > member.status.raftIndex:
+        return False
     try:
         page = await _read_first_keys(client, member, sample.revision, sample.limit)
     except CompactedError:
