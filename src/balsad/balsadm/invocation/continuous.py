@@ -21,7 +21,7 @@ from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.formats.guard_records import Role
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.schedule.handshake import Handshake, Request, Response
-from balsad.balsadm.base.problem import FAILED, BackupRunFailed, PolicyOutdated, Problem
+from balsad.balsadm.base.problem import FAILED, BackupRunFailed, CloneRefused, PolicyOutdated, Problem
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config.target_kinds import FILE_SETTINGS, Value, kind_of
 from balsad.balsadm.invocation import archiving
@@ -194,6 +194,9 @@ class ContinuousBackup:
                     if _read_inputs(context) != self._inputs:
                         self.restart()
             error, since_s = self.failure(), time.monotonic() - _DISPLACED_S
+            if isinstance(error, CloneRefused):
+                presence.withdraw()
+                continue
             if not isinstance(error, PolicyOutdated):  # Any other failure is published only once it has lasted.
                 error = self.failure(record_s)
             presence.update(self._role(error), error, sum(at_s > since_s for at_s in self._displaced_s))

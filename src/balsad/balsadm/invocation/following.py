@@ -7,6 +7,7 @@
     anything else                                     nothing changes, and the command reports or refuses it
 
 The proof is the record of a rebuild (hosts/rebuild_record.py). The backup target only says where else to ask.
+A rebuilt clone has such a record too. So the target is ignored if the recorded cluster has served since that rebuild.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.probing import reach
+from balsad.balsadm.cluster.served_record import record_served
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.config import cluster_file
 from balsad.errors import AuthFailedError, PermissionDeniedError, RequestError, UserEmptyError
@@ -35,9 +37,9 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
     if cluster is None or connection.statefulset is not None or connection.discovery_srv:
         return connection
     session = ClusterSession(context.flags, context.session.console, context.name)
-    session.connection, successor = connection, None
+    session.connection, successor, is_dry_run = connection, None, bool(context.requested.get("dry-run"))
     with closing(session), suppress(*FAILURES):  # The command meets the same failure, and explains it.
-        if (session.recorded_id or session.recorded) and not _is_in_place(session):
+        if (session.recorded_id or session.recorded) and not _is_in_place(session, is_dry_run=is_dry_run):
             from balsad.balsadm.operations.rebuild.successor_search import find_successor
 
             successor = find_successor(session, uses_ssh=uses_ssh, may_prompt=context.name != "guard")
@@ -51,7 +53,7 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
         return connection
     facts = {"name": cluster.name, "id": successor.cluster_id, "endpoints": ", ".join(successor.endpoints)}
     context.output.note("cluster.followed", **facts)
-    if successor.responds and not context.requested.get("dry-run"):
+    if successor.responds and not is_dry_run:
         try:
             cluster_file.update_cluster(cluster.path, cluster.name, changes)
         except Problem as problem:
@@ -61,7 +63,7 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
     return replace(connection, cluster=replace(cluster, settings=settings), endpoints=endpoints)
 
 
-def _is_in_place(session: ClusterSession) -> bool:
+def _is_in_place(session: ClusterSession, *, is_dry_run: bool) -> bool:
     """Whether the first endpoint that responds shows the recorded cluster with a leader, or rejects the login."""
 
     async def ask(client: Client) -> bool:
@@ -72,6 +74,10 @@ def _is_in_place(session: ClusterSession) -> bool:
             return isinstance(error, AuthFailedError | PermissionDeniedError | UserEmptyError)
         finally:
             await client.close()
-        return bool(status.leader) and session.recorded_id in ("", f"{status.header.cluster_id:x}")
+        cluster_id = f"{status.header.cluster_id:x}"
+        is_in_place = bool(status.leader) and session.recorded_id in ("", cluster_id)
+        if is_in_place and not is_dry_run:
+            record_served(cluster_id)
+        return is_in_place
 
     return session.call(ask(make_client(session.connection, session.loop, session.console)))

@@ -71,6 +71,15 @@ class Presence:
                 if session.connection.cluster is not None:
                     session.probe()  # It records the members, which outlive the configured endpoints.
 
+    def withdraw(self) -> None:
+        """Delete what this process has published, because its cluster is a clone. The original may have the same ID."""
+        if self._published is not None:
+            self._published, self._state = None, None
+            with closing((context := self._context.separate()).session), suppress(*FAILURES):
+                target = context.backups.target(patient=False)
+                if target.url in self._writers:
+                    self._writers[target.url][0].withdraw(target)
+
     def leave(self) -> None:
         """Publish that this process ends. Only a guard on a host is expected back: a pod returns under another name."""
         if self._published is not None:

@@ -15,29 +15,36 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
+from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.catalog.store import newest_anchor, open_for_writing
 from balsad.balsadm.backup.configuration.policy import store_policy
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.configuration.target_setup import report_capabilities
 from balsad.balsadm.backup.coordination.claims import probe_target
+from balsad.balsadm.backup.coordination.clones import displaced_timeline, has_kept_its_leader, refuse_clone
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere, refuse_live_history
+from balsad.balsadm.backup.formats.anchor import Position
 from balsad.balsadm.backup.formats.generations import load_generation
 from balsad.balsadm.backup.formats.guard_records import GuardRecord, Role, remove_guard, without_succeeded
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.members.continuity import has_diverged
+from balsad.balsadm.backup.members.member import read_log_position
 from balsad.balsadm.backup.protection.draft import Draft, finish
 from balsad.balsadm.backup.protection.findings import PROTECT, load_guards
 from balsad.balsadm.backup.protection.publication import Publication, published
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import JobKind
+from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
 from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.invocation.context import Context
@@ -74,18 +81,31 @@ def require_own_history(context: Context, draft: Draft, identity: ClusterIdentit
     def on_wait(host: str, seconds: float) -> None:
         output.note("protect.awaits-other", host=host, name=cluster.name, seconds=round(seconds))
 
+    def position() -> Position:
+        return session.call(read_log_position(session.client, session.timeout_s))
+
     for state in draft.stored:
         target, current = state.archive.target, state.catalog.history_of(cluster).current
         if current is None:
             continue
-        # The anchor has digests of the last stored revisions. If this cluster does not continue them, wait for a sign
-        # of life from an archiver that still extends that timeline, and refuse if one comes.
-        anchor = newest_anchor(open_for_writing(target, current), current)
-        if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
+        has_left = partial(_has_left, session, target)
+        refuse_clone(state.catalog, cluster, has_left)
+        # If this cluster does not continue the timeline, wait for a sign of life from an archiver that still extends
+        # it, and refuse if one comes. The guard takes back a timeline that a clone has ended.
+        own = displaced_timeline(state.catalog.history_of(cluster), cluster)
+        if own is not None and has_kept_its_leader(target, own, position()) and not has_left(own):
+            continue
+        if has_left(current):
             refuse_live_history(target, state.catalog, current, cluster, on_wait)
         if is_elsewhere(current, cluster):
             facts = {"url": redact(target.url), "addresses": ", ".join(current.timeline.addresses)}
             output.report(Finding(id="protect-name-in-use", about=cluster.name, remedy="", facts=facts, is_risk=True))
+
+
+def _has_left(session: ClusterSession, target: Target, stored: StoredTimeline) -> bool:
+    """Whether the cluster provably does not continue a timeline's last stored revisions."""
+    anchor = newest_anchor(open_for_writing(target, stored), stored)
+    return session.call(has_diverged(session.client, stored.timeline.cluster_id, anchor, session.timeout_s))
 
 
 def plan_password_file(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:

@@ -149,3 +149,7 @@ def test_the_archive_of_a_v2_backup_is_found_and_restored(tmp_path, monkeypatch)
         assert f"recover --from {archive}" in advice.out
         assert restored.code == 0, restored.error + cluster.logs()
         assert [v2(host, "GET", key)["value"] for key in ("/service/config", "/_hidden")] == ["kept", "kept"]
+
+        v2(host, "DELETE", "/service/config")
+        cluster.put("v3", "1")
+        assert balsadm("recover").code == 0, "a key that was deleted after the restore is not lost"

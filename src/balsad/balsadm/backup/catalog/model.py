@@ -97,6 +97,8 @@ class StoredTimeline:
     """The periods whose changes have no exact times."""
     v2_copies: tuple[V2Copy, ...] = ()
     """Those that an archiver has stored between the full backups."""
+    is_clone: bool = False
+    """Whether a clone wrote it under the name of a cluster that has served on. See coordination/clones.py."""
 
     @property
     def label(self) -> str:
@@ -353,6 +355,10 @@ class Catalog:
     unassigned_manifests: tuple[str, ...] = ()
     damaged_records: tuple[int, ...] = ()
 
+    def clones(self) -> list[ClusterHistory]:
+        """The timelines that clones have written, under their cluster IDs. They are used only if they are named."""
+        return [self._history(stored.timeline.cluster_id, [stored]) for stored in self.timelines if stored.is_clone]
+
     def clusters(self) -> list[ClusterHistory]:
         """The timelines by cluster. A timeline without a name belongs to the cluster of its parent or child."""
         roots: dict[str, str] = {}  # by timeline ID: the ID of its oldest ancestor
@@ -363,7 +369,7 @@ class Catalog:
             roots[stored.timeline.id]: min(stored.names) for stored in reversed(self.timelines) if stored.names
         }
         groups: dict[str, list[StoredTimeline]] = {}
-        for stored in self.timelines:
+        for stored in (stored for stored in self.timelines if not stored.is_clone):
             root = roots[stored.timeline.id]
             # A family of timelines without any name is grouped by its root, and is shown under its cluster ID.
             inherited_name = root_names.get(root, _UNNAMED + root)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory
-from balsad.balsadm.backup.catalog.store import create_timeline, load_catalog, plan_timeline
+from balsad.balsadm.backup.catalog.store import create_timeline, load_catalog, mark_as_clone, plan_timeline
 from balsad.balsadm.backup.formats.anchor import Break, make_anchor
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason
 
@@ -35,7 +35,7 @@ class RestoreOrigin:
 def highest_revision(catalog: Catalog, cluster: ClusterIdentity, origin: RestoreOrigin) -> int:
     """The highest revision that a cluster, or the one whose backup it gets, is known to have reached."""
     revisions = [0]
-    for history in catalog.clusters():
+    for history in (*catalog.clusters(), *catalog.clones()):
         # Count each cluster that has the same name, owns the restored backup, or has one of the same addresses.
         if history.name == cluster.name or history.timeline_of(origin.backup) or _shares_address(history, cluster):
             revisions += [stored.reached for stored in history.timelines]
@@ -44,16 +44,17 @@ def highest_revision(catalog: Catalog, cluster: ClusterIdentity, origin: Restore
 
 
 def record_restore(
-    archive: Archive, cluster: ClusterIdentity, origin: RestoreOrigin, revision: int, now_ms: int
+    archive: Archive, cluster: ClusterIdentity, origin: RestoreOrigin, revision: int, now_ms: int, replaced_id: str = ""
 ) -> None:
     """Start the restored cluster's timeline at `revision`, which ends the previous timeline. Raises Problem.
 
-    `cluster` has the new ID.
+    `cluster` has the new ID, and `replaced_id` is the old one if that is known. A rehearsal on a copy of a host
+    looks the same from here. The original then takes its timeline back (coordination/clones.py).
     """
     while True:  # it repeats if another writer takes the timeline's number first
         catalog = load_catalog(archive)
         history = _replaced_history(catalog, cluster)
-        if history is None or any(stored.timeline.cluster_id == cluster.cluster_id for stored in history.timelines):
+        if history is None or any(stored.timeline.cluster_id == cluster.cluster_id for stored in catalog.timelines):
             return  # The target has nothing of this cluster, or an archiver was faster.
         anchor = make_anchor(revision, {})  # where the timeline starts; there are no changes to make digests of yet
         # The members are stopped, so this machine's clock cannot be compared with theirs. In case it is behind, the
@@ -67,6 +68,9 @@ def record_restore(
             restored_backup=origin.backup,
             restored_revision=origin.revision,
         )
+        own_ids = {stored.timeline.cluster_id for stored in history.timelines}
+        if any(clone.name == replaced_id for clone in catalog.clones()) and replaced_id not in own_ids:
+            mark_as_clone(archive.target, planned)  # what replaces a clone is a clone
         if create_timeline(archive.target, catalog, planned, anchor):
             return
 

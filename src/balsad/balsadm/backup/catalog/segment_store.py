@@ -95,6 +95,10 @@ class Candidate:
     """The longest time between two pulses while it sees its cluster; 0 if it sends none."""
     recipients: Sequence[str] | None = None
     """The public keys for which it encrypts; None if it did not record them."""
+    machine: str = ""
+    """See `machine_token` in coordination/runner.py."""
+    queue: str = ""
+    """Its local directory, with the changes that the target has not accepted."""
 
 
 _UNKNOWN: Final = Candidate()

@@ -5,6 +5,7 @@ timelines/ID/SEQUENCE-REVISION-AUTH-NAME a file for each full backup of the time
 timelines/ID/seen-..., late-...          see observations.py
 timelines/ID/v2-...                      see v2_copy.py
 timelines/ID/changes-SEQUENCE            an empty file: segments were stored, by an archiver started before that backup
+timelines/ID/clone                       an empty file: a clone has written this timeline
 timelines/ID/name-HEX                    an empty file: an archiver continued an unnamed timeline under this name
 
 An *anchor* has digests of a timeline's last revisions, by which a cluster proves that it continues the timeline. A
@@ -57,6 +58,7 @@ from balsad.base.small_files import parse_json
 
 TIMELINES: Final = "timelines/"
 FORMAT: Final = 1
+_CLONE: Final = "/clone"
 _RECORD: Final = re.compile(r"timelines/(\d{8})\.json", re.ASCII)
 _ENTRY: Final = re.compile(r"timelines/([^/]+)/(\d+)-(\d+)-(\d+)-([^/]+)", re.ASCII)
 _CHANGES_ENTRY: Final = re.compile(r"timelines/([^/]+)/changes-(\d{8})", re.ASCII)
@@ -83,6 +85,7 @@ def load_catalog(archive: Archive) -> Catalog:
     directories = _read_directories(archive, items, [timeline for timeline, _ in records], set(changes_entries))
     distrusted = _distrusted(archive, backups)
     observed, backup_names = _records(items), {backup.name for backup in backups}
+    names = {item.name for item in items if item.name.endswith(_CLONE)}
     v2_copies = [copy for item in items if (copy := parse_copy(item.name))]
 
     def with_details(stored: StoredTimeline) -> StoredTimeline:
@@ -99,6 +102,7 @@ def load_catalog(archive: Archive) -> Catalog:
             observations=tuple(record for record in observed[timeline_id] if isinstance(record, Observation)),
             delays=tuple(record for record in observed[timeline_id] if isinstance(record, Delay)),
             v2_copies=tuple(copy for copy in v2_copies if copy.timeline_id == timeline_id),
+            is_clone=_clone_file(timeline_id) in names,
             changes_entry=changes_entries.get(timeline_id, 0),
             adopted_name=adopted_names.get(timeline_id, ""),
             start_anchor=anchors.get(timeline_id),
@@ -320,6 +324,21 @@ def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
     return replace(newest, index=max(anchor.index for anchor in anchors))
 
 
+def anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
+    """When the revision of an anchor was stored."""
+    times = [segment.time_ms for segment in stored.segments if segment.last <= anchor.revision]
+    times += [base.time_ms for base in stored.bases if base.revision <= anchor.revision]
+    return max([stored.timeline.started_ms, *times])
+
+
+def complete_ms(stored: StoredTimeline, anchor: Anchor) -> int:
+    """When the cluster was last seen with no revision after an anchor. A segment's time does not show that."""
+    times = [seen.time_ms for seen in stored.all_observations if seen.revision <= anchor.revision]
+    if stored.timeline.sequence and stored.timeline.start_revision <= anchor.revision:
+        times.append(stored.timeline.started_ms)
+    return max(times, default=0)
+
+
 # ---- writing
 
 
@@ -371,6 +390,20 @@ def record_name(target: Target, stored: StoredTimeline, name: str) -> None:
     """Name a timeline that has only a cluster ID, so that it is still found after a restore has changed that ID."""
     if name and not stored.names:
         target.put_new(f"{TIMELINES}{stored.timeline.id}/name-{name.encode().hex()}", b"")
+
+
+def _clone_file(timeline_id: str) -> str:
+    return f"{TIMELINES}{timeline_id}{_CLONE}"
+
+
+def mark_as_clone(target: Target, timeline: Timeline) -> None:
+    """Take a timeline out of the history of the cluster whose name it has."""
+    target.put_new(_clone_file(timeline.id), b"")
+
+
+def is_marked_as_clone(target: Target, timeline: Timeline) -> bool:
+    """Whether `mark_as_clone` was called since the catalog was read. A cluster's first timeline never is."""
+    return bool(timeline.parent) and read_record(target, _clone_file(timeline.id)) is not None
 
 
 def has_newer_timeline(target: Target, catalog: Catalog) -> bool:

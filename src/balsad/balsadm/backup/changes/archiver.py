@@ -20,7 +20,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
@@ -33,24 +33,24 @@ from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredT
 from balsad.balsadm.backup.catalog.queued import QUEUED
 from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore, Election, ReplacedError
 from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.contest import Attempt, Contest
 from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import DISCARD_QUEUED, Outbox, remove_unmerged
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.standby import IDLE_POLLS, Standby, StandbyDecision
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
-from balsad.balsadm.backup.coordination.live_history import is_elsewhere, may_serve_other_cluster, refuse_live_history
-from balsad.balsadm.backup.coordination.runner import LOCK, load_runner, try_lock
+from balsad.balsadm.backup.coordination.runner import LOCK, load_runner, machine_token, try_lock
 from balsad.balsadm.backup.formats.anchor import Anchor, Break
 from balsad.balsadm.backup.formats.manifest import format_time
 from balsad.balsadm.backup.formats.observations import parse_record
 from balsad.balsadm.backup.formats.packing import AGE
 from balsad.balsadm.backup.formats.segment import SegmentError
-from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline
 from balsad.balsadm.backup.formats.times import ClusterClock
 from balsad.balsadm.backup.members.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
 from balsad.balsadm.backup.members.member import StreamEndedError, choose_endpoint
-from balsad.balsadm.base.problem import HistoryInUse, PolicyOutdated, Problem
+from balsad.balsadm.base.problem import PolicyOutdated, Problem
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.base.go.errors import reason
 from balsad.client.client import Client
@@ -74,19 +74,6 @@ class ArchiverStatus:
     stored_ms: int = 0
     behind_s: float = 0.0
     """The time since the cluster was last seen to have nothing that the target lacks."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Attempt:
-    """The connection and the view of the target for one pass through the archiver's loop."""
-
-    loop: SmallLoop
-    client: Client
-    member: Client
-    """`client`, restricted to the one endpoint that was chosen."""
-    cluster: ClusterIdentity
-    catalog: Catalog
-    history: ClusterHistory
 
 
 class Archiver:
@@ -134,8 +121,7 @@ class Archiver:
         """The anchor of `_timeline`, if this archiver has just started it."""
         self._timeline_started_s = -_TIMELINE_PAUSE_S_MAX
         self._timeline_pause_s = 0.0
-        self._second_cluster: tuple[str, Problem] | None = None
-        """A timeline that was seen to be another cluster's. It stays that while its archiver restarts."""
+        self._contest = Contest(archive.target, options, self._stop, on_event, self._clock.now_ms)
         self._needs_backup = threading.Event()
         """The last segments may be encrypted for a replaced key."""
 
@@ -181,6 +167,7 @@ class Archiver:
                     self._attempt()
                     pause_s = self._timings.retry_s
                 except _ERRORS as error:
+                    self._contest.followed_id = ""
                     if not self._error_id:  # the first of a series of errors restarts the backoff
                         pause_s = self._timings.retry_s
                     self._report(error)
@@ -235,7 +222,7 @@ class Archiver:
             clients.append(member := client.only(endpoint))
             cluster = loop.run(identify(member, self._options.cluster, self._endpoints, self._timings.request_s))
             self._synchronize_clock()
-            self._archive_timeline(_Attempt(loop, client, member, cluster, catalog, self._history_in(catalog, cluster)))
+            self._archive_timeline(Attempt(loop, client, member, cluster, catalog, self._history_in(catalog, cluster)))
         finally:
             self.is_standby = False
             for opened in clients:
@@ -259,19 +246,19 @@ class Archiver:
                 return candidate
         return history
 
-    def _archive_timeline(self, attempt: _Attempt) -> None:
+    def _archive_timeline(self, attempt: Attempt) -> None:
         """Win the election for the current timeline and extend it, or start a new one if the cluster has left it."""
+        self._contest.refuse_clone(attempt)
         current = attempt.history.current
         if current is None:
             self._start_timeline(attempt, Break(Reason.FIRST))
             return
-        if self._timeline is None or self._timeline.id != current.timeline.id:
-            self._adopt(attempt.history, current.timeline, is_new=self._timeline is not None)
         store = timelines.open_for_writing(self._archive.target, current, self._options.identities)
-        turn = store.turn()
-        is_contested = turn.candidate.runner != self._runner and may_serve_other_cluster(current, turn, attempt.cluster)
-        if is_contested and not self._may_compete(attempt, store, current):  # its writer may follow another cluster
+        if not self._contest.may_compete(attempt, current, store.turn(), self._runner):
             return
+        if self._timeline is None or self._timeline.id != current.timeline.id:
+            is_new = self._timeline is not None and self._timeline.sequence <= current.timeline.sequence
+            self._adopt(attempt.history, current.timeline, is_new=is_new)
         if not self._win_election(attempt, store, current):
             return
         # The watch starts at `resume`. The cluster must also match `newest`, which may be a later full backup's.
@@ -286,6 +273,7 @@ class Archiver:
         if self._break is None:
             timelines.record_name(self._archive.target, current, self._options.cluster)
             self._break = self._watch(attempt, store, current, resume)
+            self._contest.followed_id = current.timeline.id if self._break is None else ""
         elif self._start_timeline(attempt, self._break):
             store.end_turn()
 
@@ -298,7 +286,7 @@ class Archiver:
             revisions = timeline.start_revision, timeline.parent_revision
             self._emit(events.TimelineStarted(timeline.label, timeline.reason, previous, *revisions))
 
-    def _start_timeline(self, attempt: _Attempt, why: Break) -> bool:
+    def _start_timeline(self, attempt: Attempt, why: Break) -> bool:
         """Record a new timeline. Returns False if it had to wait first, or if another writer was faster."""
         # Two clusters under one name would otherwise start timelines and full backups without end.
         elapsed_s = time.monotonic() - self._timeline_started_s
@@ -346,7 +334,7 @@ class Archiver:
                 outbox.send()
                 if outbox.error is not None:
                     raise outbox.error
-            if any(other.timeline.parent == stored.timeline.id for other in catalog.timelines):
+            if any(other.timeline.parent == stored.timeline.id and not other.is_clone for other in catalog.timelines):
                 shutil.rmtree(directory, ignore_errors=True)
         self.has_queued_segments = False
         return has_changed
@@ -372,26 +360,7 @@ class Archiver:
 
     # ---- the election
 
-    def _may_compete(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
-        """Raises Problem if the timeline is another cluster's. Returns False if the catalog must be read again."""
-        if self._second_cluster is not None:
-            timeline_id, known_problem = self._second_cluster
-            if timeline_id == current.timeline.id:
-                raise known_problem
-        newest = timelines.newest_anchor(store, current)
-        why = attempt.loop.run(find_break(attempt.member, current, newest, None, self._timings.request_s))
-        if why is None or why.reason not in DIVERGED:
-            return True
-        target = self._archive.target
-        try:
-            refuse_live_history(target, attempt.catalog, current, attempt.cluster, sleep=self._stop.wait)
-        except HistoryInUse as problem:
-            if is_elsewhere(current, attempt.cluster):
-                self._second_cluster = current.timeline.id, problem
-            raise
-        return not (self._stop.is_set() or timelines.has_newer_timeline(target, attempt.catalog))
-
-    def _win_election(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
+    def _win_election(self, attempt: Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
         """Become the active archiver, after standing by if there is another.
 
         Returns False if the archiver must stop, or must read the catalog again first.
@@ -406,18 +375,37 @@ class Archiver:
             if not self._wait_for_takeover(attempt, Standby(store, attempt.catalog, turn, self._timings), current):
                 return False
             turn = store.turn()
+            if not (self._may_replace(turn) or self._confirms_takeover(attempt, turn)):
+                return False
             if not turn.number and not timelines.load_catalog(self._archive).timelines:  # no election, and no data
                 raise Problem("target-emptied", url=store.target.url)  # An election would make a mount point look used.
         if self._has_replaced_key(turn):
             self._needs_backup.set()
         at = format_time(datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC))
         keys = sorted(self._options.packer().public_keys)
-        candidate = Candidate(segment_s=self._timings.segment_s, pulse_s=self._timings.pulse_s, recipients=keys)
-        has_won = store.take_turn(turn.number + 1, self._runner, at, candidate)
+        candidate = Candidate(
+            segment_s=self._timings.segment_s,
+            pulse_s=self._timings.pulse_s,
+            recipients=keys,
+            machine=machine_token(),
+            queue=os.path.abspath(self._options.directory),
+        )
+        if has_won := store.take_turn(turn.number + 1, self._runner, at, candidate):
+            self._contest.record_win()
         # The previous archiver may have stored more since the catalog was read.
         later = store.segments(current.segments[-1].first if current.segments else 0)
         is_stale = self.is_standby or max((segment.last for segment in later), default=0) > current.segments_end
         return has_won and not is_stale
+
+    def _confirms_takeover(self, attempt: Attempt, turn: Election) -> bool:
+        """After standing by: whether the archiver that seems to have stalled does not just follow another cluster."""
+        catalog = timelines.load_catalog(self._archive)
+        attempt = replace(attempt, catalog=catalog, history=self._history_in(catalog, attempt.cluster))
+        current = attempt.history.current
+        if current is None or self._timeline is None or current.timeline.id != self._timeline.id:
+            return False
+        may_compete = self._contest.may_compete(attempt, current, turn, self._runner)
+        return may_compete and self._contest.may_take_over(attempt, current, turn)
 
     def _may_replace(self, turn: Election) -> bool:
         """Whether a turn can be taken over at once: it has ended, is this archiver's own, or uses a replaced key."""
@@ -427,12 +415,14 @@ class Archiver:
         """Whether a turn's archiver encrypts for a replaced key. Raises Problem if our own policy is outdated."""
         return self._options.check_policy().is_replaced_key(turn.candidate.recipients) and bool(turn.number)
 
-    def _wait_for_takeover(self, attempt: _Attempt, standby: Standby, current: StoredTimeline) -> bool:
+    def _wait_for_takeover(self, attempt: Attempt, standby: Standby, current: StoredTimeline) -> bool:
         """Stand by until this archiver should take over. Returns False if it must stop, or a timeline was started."""
         while not self._stop.wait(self._timings.election_poll_s):
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
             is_same_cluster = f"{header.cluster_id:x}" == current.timeline.cluster_id
             verdict = standby.poll(header.revision if is_same_cluster else -1)  # -1: the revisions are not comparable
+            if is_same_cluster and header.revision == standby.turn.stored:
+                self._contest.followed_id = current.timeline.id
             if verdict is not StandbyDecision.WAIT:
                 return verdict is StandbyDecision.TAKE_OVER
             if standby.is_due and self._may_replace(standby.turn):
@@ -441,7 +431,7 @@ class Archiver:
 
     # ---- the active archiver
 
-    def _watch(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline, anchor: Anchor) -> Break | None:
+    def _watch(self, attempt: Attempt, store: ChangeStore, current: StoredTimeline, anchor: Anchor) -> Break | None:
         """Extend the current timeline until a break, until it is superseded, or until the archiver must stop."""
         timeline, options = current.timeline, self._options
         scheduler = Scheduler(
@@ -456,7 +446,7 @@ class Archiver:
 
         outbox = Outbox(self._outbox_directory(timeline), store, options, emit)
         outbox.open(DISCARD_QUEUED)
-        outbox.stored, outbox.stored_ms = anchor.revision, _anchor_time_ms(current, anchor)
+        outbox.stored, outbox.stored_ms = anchor.revision, timelines.anchor_time_ms(current, anchor)
         store.announce_start(anchor.revision + 1)
         hooks = self._hooks(timeline, anchor, scheduler, lambda: is_superseded.is_set() or is_replaced.is_set())
         is_new, self._new_anchor = self._new_anchor is not None, None
@@ -468,7 +458,7 @@ class Archiver:
             hooks,
             anchor=anchor,
             anchor_ms=outbox.stored_ms,
-            complete_ms=_complete_ms(current, anchor),
+            complete_ms=timelines.complete_ms(current, anchor),
             is_new=is_new,
         )
         sender = threading.Thread(target=outbox.send, args=(is_replaced.set,), name="outbox", daemon=True)
@@ -540,7 +530,7 @@ class Archiver:
 
     def _monitor(
         self,
-        attempt: _Attempt,
+        attempt: Attempt,
         store: ChangeStore,
         scheduler: Scheduler,
         is_done: threading.Event,
@@ -552,7 +542,7 @@ class Archiver:
         It sets `is_replaced` if another archiver has taken over, and `is_superseded` if the timeline or the policy is
         no longer the current one.
         """
-        catalog, timeline_id = attempt.catalog, attempt.history.timelines[-1].timeline.id
+        catalog, timeline = attempt.catalog, attempt.history.timelines[-1].timeline
         heartbeats, polls, pause_s = Heartbeats(store, self._timings), count(), 0.0
         pulsing = Pulsing(store, self._timings, self._emit)
         clock_check_due_s = time.monotonic() + self._timings.clock_check_s
@@ -573,28 +563,15 @@ class Archiver:
                     continue
                 store.check_elected()
                 self._options.check_policy()
+                if timelines.is_marked_as_clone(self._archive.target, timeline):
+                    is_superseded.set()
                 if timelines.has_newer_timeline(self._archive.target, catalog):
                     catalog = timelines.load_catalog(self._archive)
                     current = catalog.history_of(attempt.cluster).current
-                    if current is not None and current.timeline.id != timeline_id:
+                    if current is not None and current.timeline.id != timeline.id:
                         is_superseded.set()
             except ReplacedError:
                 is_replaced.set()
             except Problem as problem:  # A failing target is reported by the outbox and the pulses.
                 if isinstance(problem, PolicyOutdated):
                     is_superseded.set()
-
-
-def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
-    """When the revision of an anchor was stored."""
-    times = [segment.time_ms for segment in stored.segments if segment.last <= anchor.revision]
-    times += [base.time_ms for base in stored.bases if base.revision <= anchor.revision]
-    return max([stored.timeline.started_ms, *times])
-
-
-def _complete_ms(stored: StoredTimeline, anchor: Anchor) -> int:
-    """When the cluster was last seen with no revision after an anchor. A segment's time does not show that."""
-    times = [seen.time_ms for seen in stored.all_observations if seen.revision <= anchor.revision]
-    if stored.timeline.sequence and stored.timeline.start_revision <= anchor.revision:
-        times.append(stored.timeline.started_ms)
-    return max(times, default=0)

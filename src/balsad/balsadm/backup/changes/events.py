@@ -78,6 +78,14 @@ class TimelineStarted(Event):
 
 
 @dataclass(frozen=True)
+class CloneFound(Event):
+    """A later timeline was started by a clone, and the cluster continues its own."""
+
+    ID = "clone-found"
+    timeline: str
+
+
+@dataclass(frozen=True)
 class Interrupted(Failure):
     """No changes are being read."""
 

@@ -224,7 +224,7 @@ class Scheduler:
     def _load(self, archive: Archive | None = None) -> tuple[ClusterHistory, StoredTimeline]:
         """Read the catalog, and return the cluster's history and this timeline. A removed record is written again."""
         catalog = load_catalog(archive or self._archive)
-        for history in catalog.clusters():
+        for history in (*catalog.clusters(), *catalog.clones()):
             for stored in history.timelines:
                 if stored.timeline.id == self._timeline.id:
                     return history, stored

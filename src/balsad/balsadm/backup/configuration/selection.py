@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from balsad.balsadm.backup.catalog.queued import QueuedTarget, queued_files
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.configuration.target_setup import changes_directory
+from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
@@ -37,7 +38,7 @@ def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory
     else:
         in_use, is_settled = set(), len(clusters) <= 1
     # A timeline number is unique in the target, so it identifies a cluster that has no name in the cluster file.
-    for history in clusters:
+    for history in (*clusters, *catalog.clones()):
         is_owner = any(settings.timeline in (own.label, own.timeline.id) for own in history.timelines)
         if is_owner and history.name not in in_use:
             return history
@@ -71,7 +72,7 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
     catalog, name = load_catalog(archive), name.removeprefix("backup:")
     if name not in ("", LATEST):
         backup = archive.find(name)
-        for history in catalog.clusters():
+        for history in (*catalog.clusters(), *catalog.clones()):
             if (owner := history.timeline_of(backup.name)) is not None:
                 if settings.timeline not in ("", owner.label, owner.timeline.id):
                     raise Problem("backup-not-in-timeline", code=USAGE, name=backup.name, timeline=settings.timeline)
@@ -88,8 +89,10 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
 
 
 def is_of_other_cluster(settings: BackupSettings, history: ClusterHistory) -> bool:
-    """Whether the newest backups under the cluster's name have another cluster ID and other hosts."""
+    """Whether the newest backups under the cluster's name have another cluster ID, and other hosts or are a clone's."""
     session = settings.session
+    if outlived_timelines(history, session.recorded_id):
+        return True
     members = (member for record in session.recorded[-1:] for member in record.members)
     urls = [*session.connection.endpoints, *(url for member in members for url in member.client_urls)]
     cluster = ClusterIdentity(session.connection.name, session.recorded_id, addresses_of(urls))
@@ -139,11 +142,13 @@ def load_targets(
     scope: Scope | None = None,
     patient: bool = True,
     with_queue: bool = True,
+    fetch_queue: Callable[[TargetHistory], dict[Item, Path]] = lambda _: {},
 ) -> Targets:
     """Read the catalog of each target. Raises Problem if none can be read, or none has the backup `name`.
 
     Without `scope`, each is read as its `recent_archive`. `with_queue` adds the changes that this machine's archiver
-    has not been able to store. Without `patient`, a target that does not respond fails quickly.
+    has not been able to store, or else those that `fetch_queue` returns. Without `patient`, a target that does not
+    respond fails quickly.
     """
     per_target = settings.each_target()
     readable, problems = [], {}
@@ -156,7 +161,7 @@ def load_targets(
             else:
                 archive = target_settings.recent_archive(patient=patient)
             target = _read_target(target_settings, archive, name)
-            if with_queue and (files := _queued_for(target)):
+            if with_queue and (files := _queued_for(target) or fetch_queue(target)):
                 target = _read_target(
                     target_settings, Archive(QueuedTarget(archive.target, files), archive.scope), name
                 )

@@ -25,13 +25,13 @@ import socket
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from itertools import count
 from typing import Final
 
 from balsad.balsadm.backup.catalog.model import Catalog, StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import Election, Pulses
-from balsad.balsadm.backup.catalog.store import has_newer_timeline, open_for_writing
+from balsad.balsadm.backup.catalog.store import has_newer_timeline, is_marked_as_clone, open_for_writing
 from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S, SILENT_PULSES
+from balsad.balsadm.backup.coordination.runner import machine_token
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -60,8 +60,17 @@ def may_serve_other_cluster(stored: StoredTimeline, turn: Election, cluster: Clu
         return False
     # A copy in an isolated network has the same addresses, and may have the same ID. So any archiver on another host
     # counts, if it has not ended and sends pulses.
-    is_remote = bool(turn.runner and turn.candidate.pulse_s) and turn.host != socket.gethostname()
-    return is_remote or is_elsewhere(stored, cluster)
+    # So does one with another ID: the timeline of a rebuild may list the addresses from before it.
+    has_other_id = cluster.cluster_id not in ("", stored.timeline.cluster_id)
+    may_be_alive = bool(turn.runner and turn.candidate.pulse_s)
+    return (may_be_alive and (has_other_id or not runs_here(turn))) or is_elsewhere(stored, cluster)
+
+
+def runs_here(turn: Election) -> bool:
+    """Whether a turn's archiver was started on this running system. Earlier releases recorded only the host name."""
+    if turn.candidate.machine:
+        return turn.candidate.machine == machine_token()
+    return turn.host == socket.gethostname()
 
 
 def refuse_live_history(
@@ -77,34 +86,49 @@ def refuse_live_history(
     Only a sign of life that is written from now on proves that the other cluster exists, so no clocks are compared.
     `on_wait` gets the archiver's host and the longest wait. `sleep` returns a true value to end the wait.
     """
-    store = open_for_writing(target, stored)
-    initial_turn = turn = store.turn()
+    turn = open_for_writing(target, stored).turn()
     if not may_serve_other_cluster(stored, turn, cluster):
         return
-    pulses, started_s = Pulses(store, turn.number), time.monotonic()
-    pulses.find_newest()  # skips the existing pulses, so that `read_new` returns only later ones
     # Wait until the archiver would count as dead: for SILENT_PULSES intervals, or without pulses for a heartbeat.
     wait_s = SILENT_PULSES * turn.candidate.pulse_s or _heartbeat_wait_s(stored, turn)
     if not turn.runner:
         wait_s *= _RESTART_SHARE
     on_wait(turn.host, wait_s)
-    for poll in count(1):
-        if time.monotonic() - started_s >= wait_s or sleep(min(_POLL_S, wait_s / 10)):
-            return
+    if (live := wait_for_life(target, catalog, stored, turn, wait_s, sleep)) is not None:
+        addresses = ", ".join(stored.timeline.addresses) or "-"
+        fields = {"name": cluster.name or "-", "host": live.host, "addresses": addresses}
+        raise Problem("history-in-use", code=REFUSED, url=redact(target.url), **fields)
+
+
+def wait_for_life(
+    target: Target,
+    catalog: Catalog,
+    stored: StoredTimeline,
+    initial_turn: Election,
+    wait_s: float,
+    sleep: Callable[[float], object],
+) -> Election | None:
+    """Return a timeline's turn as soon as it shows a new sign of life; None without one, or after a new timeline."""
+    store, turn = open_for_writing(target, stored), initial_turn
+    pulses, started_s = Pulses(store, turn.number), time.monotonic()
+    pulses.find_newest()  # skips the existing pulses, so that `read_new` returns only later ones
+    poll = 0
+    while time.monotonic() - started_s < wait_s and not sleep(min(_POLL_S, wait_s / 10)):
+        poll += 1
         has_pulse = pulses.read_new() is not None
         if not has_pulse and poll % _LISTING_POLLS:
             continue
-        if has_newer_timeline(target, catalog):
-            return  # The archiver has started a new timeline itself, so it follows this cluster.
+        # The archiver has started a new timeline itself, so it follows this cluster; or it was found to be a clone's.
+        if has_newer_timeline(target, catalog) or is_marked_as_clone(target, stored.timeline):
+            return None
         previous, turn = turn, store.turn()
         # Another archiver has taken over. Watch its pulses instead, and give it time to send one.
         if turn.number != previous.number:
             pulses, wait_s = Pulses(store, turn.number), wait_s + turn.candidate.pulse_s
         has_new_heartbeat = turn.number == initial_turn.number and turn.heartbeat > initial_turn.heartbeat
         if has_pulse or turn.stored > initial_turn.stored or has_new_heartbeat:
-            addresses = ", ".join(stored.timeline.addresses) or "-"
-            fields = {"name": cluster.name or "-", "host": turn.host, "addresses": addresses}
-            raise Problem("history-in-use", code=REFUSED, url=redact(target.url), **fields)
+            return turn
+    return None
 
 
 def _heartbeat_wait_s(stored: StoredTimeline, turn: Election) -> float:

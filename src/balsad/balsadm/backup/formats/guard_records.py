@@ -154,6 +154,11 @@ class RecordWriter:
         with suppress(Problem):  # Some targets refuse all deletes.
             target.delete(outdated)
 
+    def withdraw(self, target: Target) -> None:
+        """Delete the last record that this writer has stored."""
+        if self._names:
+            target.delete(self._names)
+
 
 def remove_guard(target: Target, cluster: str, guard: GuardRecord, now: float) -> None:
     """Stop expecting a guard. If it still runs, its next record brings it back."""

@@ -22,6 +22,7 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.emptied import NewHistory, classify_break
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.coordination import clones
 from balsad.balsadm.backup.coordination.live_history import refuse_live_history
 from balsad.balsadm.backup.formats.anchor import (
     Anchor,
@@ -83,6 +84,21 @@ class Placement:
         anchor = make_anchor(draft.revision, _digests(snapshot, first, draft.revision), term, index)
         draft = replace(draft, anchor=anchor.for_target(is_encrypted=AGE in draft.packed))
         target, current = self.archive.target, self.history.current
+
+        def has_left(stored: StoredTimeline) -> bool:
+            store = ChangeStore(target, stored.timeline.directory, self.identities)
+            earlier = replace(self, anchor=timelines.newest_anchor(store, stored))
+            why = earlier._compare(stored, draft, snapshot, position)
+            return why is not None and why.reason in DIVERGED
+
+        clones.refuse_clone(self.catalog, self.cluster, has_left)
+        own = clones.displaced_timeline(self.history, self.cluster)
+        if own and position and clones.has_kept_its_leader(target, own, position) and not has_left(own):
+            clones.take_back(target, self.history, own)
+            # The catalog that was read before the snapshot has no segment that is newer than the snapshot.
+            history = replace(self.history, timelines=self.history.timelines[: self.history.timelines.index(own) + 1])
+            anchor = timelines.newest_anchor(ChangeStore(target, own.timeline.directory, self.identities), own)
+            return replace(self, history=history, anchor=anchor).propose(draft, snapshot, position, is_v2_behind)
         if current is None:
             cause = Break(Reason.FIRST)
         else:

@@ -218,6 +218,17 @@ def is_v2_behind(endpoints: Sequence[str], tls: SSLContext | None, index: int) -
     return is_behind
 
 
+def is_v2_retired(endpoints: Sequence[str], tls: SSLContext | None) -> bool:
+    """Whether some members respond, and none of them serves the v2 API."""
+    from http.client import HTTPException
+
+    statuses = set()
+    for endpoint in _tcp_endpoints(endpoints):
+        with suppress(OSError, HTTPException, ValueError):
+            statuses.add(_request(endpoint, tls, "HEAD", "/v2/keys/", {}, _INDEX_TIMEOUT_S).status)
+    return statuses == {HTTPStatus.NOT_FOUND}
+
+
 def _tcp_endpoints(endpoints: Sequence[str]) -> list[str]:
     return [endpoint for endpoint in endpoints if not endpoint.startswith(("unix:", "unixs:"))]
 

@@ -24,6 +24,7 @@ _REMEDIES: Final = {
     **dict.fromkeys(("unreachable", "no-answer", "no-voting-member", "watch-silent"), balsadm("doctor")),
     "target-empty": balsadm("backup run"),  # `backup check` would accept the mount point as a new target.
     "history-in-use": balsadm("backup list"),
+    "clone-refused": balsadm("guard install", "--remove"),
 }
 
 

@@ -115,6 +115,18 @@ def latest_timeline(history: ClusterHistory) -> StoredTimeline:
     return (with_data or history.timelines)[-1]
 
 
+def may_need_queue(history: ClusterHistory, request: Request) -> bool:
+    """Whether a request reaches beyond what the target has, where an archiver may have queued more."""
+    if not history.timelines:
+        return False
+    stored = latest_timeline(history)
+    if request.time_ms is not None:
+        return request.time_ms > stored.last_time_ms
+    if request.revision:
+        return request.revision > stored.reached
+    return not request.backup
+
+
 def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
     """Return the end of the latest timeline. Raises Refusal if that may not be the data that the user wants.
 

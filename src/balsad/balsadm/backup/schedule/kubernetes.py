@@ -191,6 +191,9 @@ class Manifests:
         """The cluster file's settings as the pod gets them. The files that they name are added to the Secret."""
         cluster = self._job.cluster
         settings = self._with_files(cluster.settings, ("password-file",))
+        # A restore changes the ID, and a pod can neither read the hosts' records of that nor rewrite its cluster file.
+        # The timelines keep the backups of two clusters apart.
+        settings.pop("id", None)
         if policy := cluster.backup:
             settings["backup"] = self._store(policy)
             if "copy" in policy:

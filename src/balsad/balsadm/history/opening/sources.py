@@ -40,8 +40,8 @@ from balsad.balsadm.backup.restore_points.outcomes import (
     RestorePoint,
     UnconfirmedTimeError,
 )
-from balsad.balsadm.backup.restore_points.resolver import resolve
-from balsad.balsadm.backup.targets import BACKUP_NAME
+from balsad.balsadm.backup.restore_points.resolver import may_need_queue, resolve
+from balsad.balsadm.backup.targets import BACKUP_NAME, Item
 from balsad.balsadm.base.problem import USAGE, BackupDamaged, BackupMissing, DirectoryMissing, DoesNotRestore, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -505,7 +505,6 @@ def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> I
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
-    targets = load_targets(sources.backups, name, scope=RESTORABLE if when else _LAST_DAY)
     request = replace(
         request_for(sources, name), needs_users=wanted.needs_users, needs_all_targets=wanted.needs_all_targets
     )
@@ -528,7 +527,17 @@ def _restore_point(sources: Sources, name: str, when: str, wanted: Request) -> I
         v2 = stored_v2(archive, point, own, source.sources.backups.identities()) if own.needs_users else None
         return source, own, point, path, v2
 
+    def fetch_queue(target: TargetHistory) -> dict[Item, Path]:
+        """A restore also gets the changes that wait on the guard's host, unless it ends before them."""
+        from balsad.balsadm.backup.configuration.remote_queue import fetch_queued_files
+
+        if not request.needs_all_targets or not may_need_queue(target.history, request):
+            return {}
+        scratch = files.enter_context(scratch_dir(os.environ, "restores"))
+        return fetch_queued_files(sources.backups.session, output, target.archive.target, target.history, scratch)
+
     with ExitStack() as files:
+        targets = load_targets(sources.backups, name, scope=RESTORABLE if when else _LAST_DAY, fetch_queue=fetch_queue)
         source, own, point, path, v2 = from_backups(sources, targets, request, build)
         output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
         report_point(output, source.history, own, point)

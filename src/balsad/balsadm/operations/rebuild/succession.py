@@ -133,7 +133,8 @@ def start_timeline(
     for settings in _targets(session, origin):
         try:
             now_ms = int(time.time() * 1000)
-            record_restore(settings.archive(patient=False), _identity(session, cluster_id), origin, revision, now_ms)
+            archive, cluster = settings.archive(patient=False), _identity(session, cluster_id)
+            record_restore(archive, cluster, origin, revision, now_ms, session.recorded_id)
         except Problem as problem:
             reason = output.text.reason(problem.id, problem.facts)
             output.find("restore-not-recorded", remedy=balsadm("backup run"), reason=reason)

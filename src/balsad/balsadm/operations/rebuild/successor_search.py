@@ -16,6 +16,7 @@ from typing import Final
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.configuration.policy import identity_of
 from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.base.journal import unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
@@ -113,21 +114,31 @@ class _Search:
 
     def _is_heir(self, record: RebuildRecord) -> bool:
         """Whether the rebuild in this record has made a cluster that replaces the known one."""
-        return self._known_id != record.cluster_id and self._known_id in (record.replaced_id, *record.predecessor_ids)
+        return self._known_id in _replaced_by(record)
 
     def _proven(self, reports: Sequence[ServerReport], local: Sequence[HostRecords]) -> Successor | None:
         """Return a responding cluster whose rebuild record names the known one as a predecessor.
 
-        Of several, the one with a leader wins, and then the latest: each begins at a higher revision.
+        Of several, those with a leader are preferred, and then the one that has replaced the others. If none has, one
+        of them is a clone, and none is returned.
         """
         others = [report for report in reports if _id_of(report) != self._known_id]
-        others.sort(key=lambda report: (bool(report.leader_id), report.revision), reverse=True)
-        for cluster_id in dict.fromkeys(map(_id_of, others)):
-            listed = _members_of(next(report for report in others if _id_of(report) == cluster_id))
-            record = self._record_of(cluster_id, local) or self._record_of(cluster_id, self._read_hosts(listed))
-            if record is not None:
-                return self._successor(cluster_id, listed, record.members)
-        return None
+        heirs: dict[str, tuple[list[KnownMember], RebuildRecord]] = {}
+        for report in sorted(others, key=lambda report: not report.leader_id):
+            cluster_id, listed = _id_of(report), _members_of(report)
+            if cluster_id not in heirs:
+                record = self._record_of(cluster_id, local) or self._record_of(cluster_id, self._read_hosts(listed))
+                if record is not None:
+                    heirs[cluster_id] = listed, record
+        serving = {_id_of(report) for report in others if report.leader_id} & heirs.keys()
+        candidates = serving or set(heirs)
+        records = [heirs[cluster_id][1] for cluster_id in candidates]
+        candidates -= {old for record in records for old in _replaced_by(record)}
+        if len(candidates) != 1:
+            return None
+        (cluster_id,) = candidates
+        listed, record = heirs[cluster_id]
+        return self._successor(cluster_id, listed, record.members)
 
     def _record_of(self, cluster_id: str, hosts: Sequence[HostRecords]) -> RebuildRecord | None:
         records = (host.rebuild for host in hosts if host.rebuild is not None)
@@ -195,16 +206,26 @@ class _Search:
         return [with_host(model, host_of(url)) for model in models for url in member.peer_urls if is_host_specific(url)]
 
     def _urls_in_target(self) -> list[str]:
-        """Where the cluster's newest timeline was written, if that has another cluster ID."""
+        """Where the cluster's newest timeline was written, if that has another cluster ID.
+
+        Not if the known cluster has served since that timeline began: it is a clone's.
+        """
         settings = BackupSettings(self._session, {})
         scheme, separator, _ = self._endpoints[0].rpartition("://")
         with suppress(Problem):
             if settings.text("target"):
-                current = load_catalog(settings.archive(patient=False)).history_of(identity_of(settings)).current
-                if current is not None and current.timeline.cluster_id != self._known_id:
+                history = load_catalog(settings.archive(patient=False)).history_of(identity_of(settings))
+                current = history.current
+                if current is None or current.timeline.cluster_id == self._known_id:
+                    return []
+                if not outlived_timelines(history, self._known_id):
                     addresses = [address for address in current.timeline.addresses if "/" not in address]
                     return [f"{scheme}{separator}{address}" for address in addresses]
         return []
+
+
+def _replaced_by(record: RebuildRecord) -> set[str]:
+    return {record.replaced_id, *record.predecessor_ids} - {record.cluster_id}
 
 
 def _local_servers() -> list[EtcdServer]:

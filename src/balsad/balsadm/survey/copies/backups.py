@@ -27,6 +27,7 @@ from balsad.balsadm.backup.catalog.store import newest_anchor
 from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
 from balsad.balsadm.backup.configuration.selection import TargetHistory, load_targets, newest_target
 from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.formats.anchor import Anchor
 from balsad.balsadm.backup.formats.timeline import DIVERGED, addresses_of
 from balsad.balsadm.backup.members.member import compare_events
@@ -98,10 +99,11 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
     # The name "latest" belongs to the last timeline of a target only if no other target has later data.
     is_behind = any(target.is_behind(other) for other in others)
     timelines = target.history.timelines[-_TIMELINES_MAX:]
+    of_clones = {stored.timeline.id for stored in outlived_timelines(target.history, facts.recorded_id)}
     for index, stored in enumerate(timelines):
-        successors = timelines[index + 1 :]
+        successors = [other for other in timelines[index + 1 :] if other.timeline.id not in of_clones]
         point = furthest(stored)
-        if point is None or _is_of_other_cluster(stored, facts):
+        if point is None or _is_of_other_cluster(stored, facts) or stored.timeline.id in of_clones:
             continue
         if any(successor.timeline.is_restored for successor in successors):
             continue  # the operator has confirmed what that restore loses
@@ -111,7 +113,7 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
         # The label selects the timeline on the command line. It is usually a number, which refers to the first target.
         # So a timeline of an additional target is named by its ID.
         label = stored.timeline.id if others and target.settings.is_copy else stored.label
-        is_latest = not successors and not is_behind
+        is_latest = stored is timelines[-1] and not is_behind
         is_end_lost = bool(successors) and _starts_without(successors[0], point.revision)
         copy = DataCopy(
             kind=CopyKind.BACKUP,

@@ -88,6 +88,8 @@ def _open_compressed_snapshots(search: CopySearch, scratch: ExitStack) -> None:
 def _facts_with(search: CopySearch, copies: Sequence[DataCopy], discarded: dict[str, int]) -> Facts:
     """Return the facts with these copies, the result of `_count_discarded`, and what the search has skipped."""
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
+    with_v2 = {read.copy.name for read in search.found if read.may_have_v2_keys and not read.copy.is_server}
+    copies = [replace(copy, has_v2_keys=copy.name in with_v2) for copy in copies]
     return replace(search.facts, copies=tuple(copies), discarded_writes=discarded, are_copies_read=True, unread=unread)
 
 

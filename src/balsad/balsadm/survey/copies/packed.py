@@ -20,12 +20,15 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Final
 
+from balsad.balsadm.backup.members.v2_reading import is_v2_retired
+from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.hosts.stored_copies import StoredFile
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.host_files import accept_file
 from balsad.balsadm.survey.copies.screen import predates
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_outdated
 
 _OPENED_MAX: Final = 3
@@ -62,8 +65,15 @@ def _needs_v2_backup(search: CopySearch, backup: DataCopy, current: CurrentData 
     # Such an archive has been added already: it has v2 keys but no member list.
     if any(read.packed_v2 is not None and not read.position.members for read in search.found):
         return False
-    # No member has data, or the archive may be older than the data that they have now.
-    return current is None or not current.is_member or predates(backup, current)
+    if current is None or not current.is_member:  # No member has data.
+        return True
+    # The operator has chosen the data of a rebuild, and a cluster that has retired the v2 API has no use for its keys.
+    if current.choices.rebuilt_at is not None or not predates(backup, current):
+        return False
+    endpoints = [member.endpoint for member in search.facts.responding]
+    return current.position.revision <= EMPTY_REVISION or not is_v2_retired(
+        endpoints, page_tls(search.session.connection)
+    )
 
 
 def worth_opening(files: Sequence[StoredFile], current: CurrentData | None, db_bytes: float) -> list[StoredFile]:

@@ -26,7 +26,6 @@ from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD, DataCopy
 from balsad.balsadm.survey.readings.host import (
-    EMPTY_REVISION,
     DataState,
     ForeignServer,
     HostAccess,
@@ -385,7 +384,7 @@ class Facts:
             return False
         if self.restorable_revision or self.unknown_backups:
             return False
-        if any(copy.revision > EMPTY_REVISION for copy in self.copies):
+        if any(copy.has_keys for copy in self.copies):
             return False
         for host in (member.host for member in self.members):
             is_empty = host.data is DataState.MISSING or host.has_only_bootstrap_data

@@ -17,6 +17,7 @@ from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.survey.judgement import Judgement, own_keys
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
@@ -118,6 +119,8 @@ class DataCopy(_Content):
     a later copy of its history stands in   that copy's    `continued_by`, and those three fields of that copy
     """
 
+    has_v2_keys: bool = False
+    """Set for a file or an old directory. They change no revision."""
     relation: Relation = Relation.UNSUSPECTED
     judgement: Judgement | None = None
     """None unless a comparison was tried."""
@@ -133,6 +136,11 @@ class DataCopy(_Content):
     """Whether the operator has merged or declined this very copy."""
     is_leftover: bool = False
     """Whether it is a file whose last write is over a week old."""
+
+    @property
+    def has_keys(self) -> bool:
+        """Whether clients have written to it, through either API."""
+        return self.revision > EMPTY_REVISION or self.has_v2_keys
 
     @property
     def needs_decision(self) -> bool:

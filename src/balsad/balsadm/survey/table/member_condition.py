@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess
+from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 
 
@@ -103,7 +103,7 @@ def _blocks(link: BrokenLink, condition: Condition, facts: Facts, answers: Answe
     if facts.has_quorum:  # `recover member` writes the other settings for a first start
         return link.setting in ("name", "initial-advertise-peer-urls")
     # There is no quorum. A restore also writes those settings, so they do not block one that is chosen or possible.
-    has_copy = bool(facts.restorable_revision) or any(copy.revision > EMPTY_REVISION for copy in facts.copies)
+    has_copy = bool(facts.restorable_revision) or any(copy.has_keys for copy in facts.copies)
     return not answers.source and (condition is Condition.UNSTARTED or not has_copy)
 
 

@@ -102,6 +102,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.policy-outdated": "The backup settings on {host} are older than the policy that {other} has stored in {url} (changed: {settings}). Until `{next}` has run on {host}, its guard stands by and it removes no backups.",
     "problem.policy-changed": "Another `{next}` has just changed the policy in {url}. Run this command again to see its changes.",
     "problem.history-in-use": "Refused: the guard on {host} is backing up another cluster ({addresses}) under the name {name} in {url}. If this cluster is a rehearsal or a clone, give it another name or target. If it replaces that cluster, first remove the guards there with `balsadm guard install --remove`.",
+    "problem.clone-refused": "Refused: this cluster is a clone of {name} ({addresses}), which keeps that name in {url}. Nothing of this cluster is backed up. To back it up, give it another name or target.",
     "finding.policy-damaged": "The current policy in {url} is damaged, so guards with an older one are not noticed. ¶Store it again from a host with the right settings:",
     "finding.backups-of-other-cluster": "{about} is unprotected: the newest backups under this name in {url} are those of another cluster, at {addresses}. ¶If this cluster has replaced that one, run:",
     "finding.guard-keys-differ": "The guards encrypt for different keys ({keys}). ¶Run this on the host with the right key, and then on the others:",

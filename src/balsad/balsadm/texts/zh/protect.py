@@ -102,6 +102,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.policy-outdated": "{host} 上的备份设置比 {other} 存储在 {url} 中的策略旧（已更改：{settings}）。在 {host} 上运行 `{next}` 之前，它的 guard 会暂停工作，也不会删除任何备份。",
     "problem.policy-changed": "另一个 `{next}` 刚刚更改了 {url} 中的策略。请再次运行此命令以查看其更改。",
     "problem.history-in-use": "已拒绝：{host} 上的 guard 正以 {name} 的名称向 {url} 备份另一个集群（{addresses}）。如果此集群是演练或克隆的集群，请为它换一个名称或备份目标。如果它要取代那个集群，请先在那里用 `balsadm guard install --remove` 删除 guard。",
+    "problem.clone-refused": "已拒绝：此集群是 {name}（{addresses}）的克隆，{url} 中的这个名称仍属于原集群。此集群不会被备份。如需备份，请为它换一个名称或备份目标。",
     "finding.policy-damaged": "{url} 中的当前策略已损坏，因此无法发现使用旧策略的 guard。¶请在设置正确的主机上重新存储：",
     "finding.backups-of-other-cluster": "{about} 不受保护：{url} 中此名称下的最新备份属于另一个集群（{addresses}）。¶如果此集群已取代该集群，请运行：",
     "finding.guard-keys-differ": "各 guard 使用不同的密钥加密（{keys}）。¶请先在密钥正确的主机上运行以下命令，再在其他主机上运行：",

@@ -1,0 +1,152 @@
+"""A clone under the same name and target never takes the place of the cluster that serves on."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import time
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin, record_restore
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.coordination.clones import outlived_timelines
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.base.problem import CloneRefused
+from balsad.balsadm.cluster.served_record import record_served
+from balsad.testing import Member
+from tests.kit.balsadm.following import QUICK, Archiving
+from tests.kit.processes.servers import balsad, fetch, start
+
+pytestmark = pytest.mark.long
+TIMINGS = replace(QUICK, pulse_s=1.0, takeover_s=0.3)
+
+
+class Scene(ExitStack):
+    def __init__(self, directory):
+        super().__init__()
+        self.directory = directory
+        (directory / "target").mkdir()
+        self.target = DirectoryTarget(str(directory / "target"))
+
+    def guard(self, url, name):
+        return Archiving([url], self.target, self.directory / name, timings=TIMINGS)
+
+    def running(self, url, name):
+        guard = self.guard(url, name)
+        guard.archiver.start()
+        self.callback(guard.archiver.stop)
+        return guard
+
+    def rebuild(self, old_url, new, replaced_id=""):
+        """What a rebuild records on a host whose cluster file still has the original's endpoint."""
+        cluster = ClusterIdentity("prod", new, addresses_of([old_url]))
+        record_restore(Archive(self.target), cluster, RestoreOrigin(), 1, int(time.time() * 1000), replaced_id)
+
+    def labels(self):
+        (history,) = load_catalog(Archive(self.target)).clusters()
+        return [stored.label for stored in history.timelines]
+
+
+@pytest.fixture
+def scene(tmp_path):
+    with Scene(tmp_path) as scene:
+        yield scene
+
+
+def id_of(member):
+    listed = json.loads(fetch(f"{member.url}/v3/cluster/member/list", "POST", b"{}")[1])
+    return f"{int(listed['header']['cluster_id']):x}"
+
+
+def wait_for_refusal(guard):
+    guard.wait(lambda: any(isinstance(e.problem, CloneRefused) for e in guard.events_of(events.Interrupted)), "refusal")
+
+
+def test_a_rebuilt_clone_is_refused_even_while_the_original_is_not_archived(scene):
+    prod, clone = scene.enter_context(Member()), scene.enter_context(Member())
+    original = scene.running(prod.url, "original")
+    original.wait_for(events.BackupFinished)
+
+    shutil.copytree(scene.directory / "original", scene.directory / "copy")
+    scene.rebuild(prod.url, id_of(clone))
+    copy = scene.running(clone.url, "copy")
+    original.wait_for(events.CloneFound)
+    wait_for_refusal(copy)
+    original.wait_until_stored(prod.put("later", "1"))
+    copy.archiver.stop()
+    original.archiver.stop()
+
+    wait_for_refusal(scene.running(clone.url, "copy"))
+    with pytest.raises(CloneRefused):
+        copy.take_backup()
+    scene.rebuild(prod.url, "abc", replaced_id=id_of(clone))
+    assert (scene.labels(), original.events_of(events.TimelineStarted)[1:]) == (["1"], [])
+
+
+def test_a_full_backup_takes_the_timeline_back_without_a_guard(scene):
+    prod = scene.enter_context(Member())
+    job = scene.guard(prod.url, "job")
+    job.take_backup()
+    scene.rebuild(prod.url, "abc")
+    assert scene.labels() == ["1", "2"]
+
+    assert job.take_backup().manifest.timeline.label == "1"
+    assert scene.labels() == ["1"]
+
+
+@pytest.mark.parametrize("is_written", [False, True], ids=["idle", "written"])
+def test_a_cluster_that_was_down_takes_its_timeline_back_only_once_it_accepts_writes(scene, tmp_path, is_written):
+    successor = scene.enter_context(Member())
+    with start(balsad(), tmp_path / "data") as prod:
+        scene.guard(prod.client_url, "old").take_backup()
+    scene.rebuild(prod.client_url, id_of(successor))
+    scene.running(successor.url, "new").wait_for(events.BackupFinished)
+
+    returned = scene.enter_context(start(balsad(), tmp_path / "data", like=prod))
+    if is_written:
+        returned.etcdctl("put", "served", "1")
+    old = scene.running(returned.client_url, "old")
+
+    if is_written:
+        old.wait_for(events.CloneFound)
+    else:
+        assert old.wait_for(events.Interrupted).problem.id == "history-in-use"
+    assert scene.labels() == (["1"] if is_written else ["1", "2"])
+
+
+@pytest.mark.parametrize("copied", ["active", "standby"])
+def test_a_copy_with_the_same_cluster_id_and_guard_directory_does_not_take_over(scene, tmp_path, copied):
+    flags = ("--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=default=http://127.0.0.1:1")
+    prod, clone = (scene.enter_context(start(balsad(), tmp_path / name, *flags)) for name in ("prod", "clone"))
+    active = scene.running(prod.client_url, "active")
+    active.wait_for(events.BackupFinished)
+    scene.running(prod.client_url, "standby").wait_for(events.Standby)
+    shutil.copytree(tmp_path / copied, tmp_path / "copy")
+    clone.etcdctl("put", "of-clone", "1")
+
+    wait_for_refusal(scene.running(clone.client_url, "copy"))
+
+    assert (scene.labels(), active.events_of(events.Replaced), active.resolve().revision) == (["1"], [], 1)
+
+
+def test_a_machine_that_has_seen_the_cluster_serve_since_a_rebuild_does_not_follow_that(scene, tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    prod = scene.enter_context(Member())
+    scene.guard(prod.url, "job").take_backup()
+    scene.rebuild(prod.url, "abc")
+    (history,) = load_catalog(Archive(scene.target)).clusters()
+    record_served(id_of(prod))
+    (record,) = (tmp_path / "state" / "served").iterdir()
+    rebuilt_s = history.current.timeline.started_ms / 1000
+
+    os.utime(record, (rebuilt_s - 1, rebuilt_s - 1))
+    assert outlived_timelines(history, id_of(prod)) == []
+    os.utime(record, (rebuilt_s + 60, rebuilt_s + 60))
+    assert outlived_timelines(history, id_of(prod)) == [history.current]
