@@ -6,7 +6,6 @@ The archiver keeps one directory for each timeline, named by its ID. See changes
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -16,7 +15,7 @@ from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.catalog.store import TIMELINES
 from balsad.balsadm.backup.formats.observations import parse_record
 from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment, parse_name
-from balsad.balsadm.backup.targets import Item, Target, list_after, list_pages
+from balsad.balsadm.backup.targets import STORED_BYTES_MAX, Item, Target, list_after, list_pages
 from balsad.balsadm.base.problem import os_errors_as
 
 QUEUED: Final = ".new"
@@ -60,7 +59,7 @@ class QueuedTarget:
         self._items = list(files)
         self._paths = {item.name: path for item, path in files.items()}
 
-    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+    def get(self, name: str, bytes_max: int = STORED_BYTES_MAX) -> bytes | None:
         if (path := self._paths.get(name)) is not None:
             with os_errors_as("spool", path=str(path)), suppress(FileNotFoundError):  # it has been stored meanwhile
                 return b"" if path.stat().st_size > bytes_max else path.read_bytes()

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from balsad.balsadm.backup.targets import STORED_BYTES_MAX
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.base.text_files import read_text
 
@@ -20,6 +21,8 @@ GZIP: Final = "gzip"
 AGE: Final = "age"
 _GZIP_BITS: Final = 31
 _LEVEL: Final = 1
+_UNPACKED_BYTES_MAX: Final = 2 << 30
+_TOO_LARGE: Final = f"the contents are larger than the limit of {_UNPACKED_BYTES_MAX:,} bytes"
 
 
 class UnreadableError(Exception):
@@ -133,20 +136,31 @@ def unpack(data: bytes, steps: Sequence[str], identities: Sequence[Any]) -> byte
         elif step == ZSTD:
             zstandard = extra_package("zstandard", "backup", ZSTD)
             try:
+                if zstandard.frame_content_size(data) > _UNPACKED_BYTES_MAX:
+                    raise UnreadableError(f"zstd: {_TOO_LARGE}")
                 data = zstandard.ZstdDecompressor().decompress(data)
             except zstandard.ZstdError as error:
                 raise UnreadableError(f"zstd: {error}") from error
         elif step == GZIP:
+            decompressor = zlib.decompressobj(_GZIP_BITS)
             try:
-                data = zlib.decompress(data, wbits=_GZIP_BITS)
+                data = decompressor.decompress(data, _UNPACKED_BYTES_MAX)
             except zlib.error as error:
                 raise UnreadableError(f"gzip: {error}") from error
+            if not decompressor.eof:
+                reason = _TOO_LARGE if len(data) == _UNPACKED_BYTES_MAX else "incomplete or truncated stream"
+                raise UnreadableError(f"gzip: {reason}")
         else:
             raise Problem("packed-how", step=step)
     return data
 
 
 def outer_step(data: bytes) -> str:
-    """The last step with which a file was packed, by its magic number; empty if it is not packed."""
+    """The last step with which a file was packed, by its magic number; empty if it is not packed.
+
+    Raises UnreadableError for empty data, which is also what a target returns for an oversized file.
+    """
+    if not data:
+        raise UnreadableError(f"the file is empty, or larger than the limit of {STORED_BYTES_MAX:,} bytes")
     magic_numbers = ((b"age-encryption.org/v1", AGE), (b"\x28\xb5\x2f\xfd", ZSTD), (b"\x1f\x8b", GZIP))
     return next((step for magic, step in magic_numbers if data.startswith(magic)), "")

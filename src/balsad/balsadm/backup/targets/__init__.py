@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,6 +18,8 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.config.target_kinds import KINDS, kind_of
 from balsad.base.small_files import FILE_BYTES_MAX
 
+STORED_BYTES_MAX: Final = 1 << 30
+"""Of a file that is read whole. A part has at most 32 MiB, and a segment about 8 MiB plus one revision."""
 PAGE_ITEMS: Final = 1000
 """What an object store lists in one request."""
 _SCHEMES: Final = ("file", *(kind.scheme for kind in KINDS if kind.scheme))
@@ -57,7 +58,7 @@ class Target(Protocol):
     def put_new(self, name: str, data: bytes) -> bool:
         """Write a whole file. Returns False, and changes nothing, if the name exists."""
 
-    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+    def get(self, name: str, bytes_max: int = STORED_BYTES_MAX) -> bytes | None:
         """Read a whole file; None if it does not exist. One above `bytes_max` is not transferred, and is empty."""
 
     def get_range(self, name: str, start: int, length: int) -> bytes:

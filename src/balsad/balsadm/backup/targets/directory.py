@@ -9,7 +9,6 @@ import contextlib
 import errno
 import os
 import shutil
-import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -17,7 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed, normalize_url
+from balsad.balsadm.backup.targets import (
+    STORED_BYTES_MAX,
+    TEMPORARY_PREFIX,
+    Item,
+    MountedTarget,
+    is_listed,
+    normalize_url,
+)
 from balsad.balsadm.backup.targets.retries import Retries, is_network_error
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.files import make_private_directory, private_opener, sync_directory
@@ -89,7 +95,7 @@ class DirectoryTarget(MountedTarget):
                     _inherit_owner(descriptor, path)
                 sync_directory(parent)
 
-    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+    def get(self, name: str, bytes_max: int = STORED_BYTES_MAX) -> bytes | None:
         return self._retries.call(partial(self._read, name, bytes_max))
 
     def _read(self, name: str, bytes_max: int) -> bytes | None:

@@ -11,7 +11,6 @@ checksum, deletes objects one by one, or checks a name before writing it if the 
 from __future__ import annotations
 
 import re
-import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -20,7 +19,7 @@ from http.client import HTTPException
 from itertools import chain
 from typing import Any, Final, TypeVar
 
-from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target
+from balsad.balsadm.backup.targets import PAGE_ITEMS, STORED_BYTES_MAX, Item, Target
 from balsad.balsadm.backup.targets.retries import Retries
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.base.text_files import read_text
@@ -319,7 +318,7 @@ class ObjectTarget:
             return False
         return True
 
-    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+    def get(self, name: str, bytes_max: int = STORED_BYTES_MAX) -> bytes | None:
         def read(package: Any, store: Any) -> bytes:
             response = package.get(store, name)
             return b"" if response.meta["size"] > bytes_max else bytes(response.bytes())

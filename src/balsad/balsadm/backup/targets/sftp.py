@@ -21,7 +21,7 @@ from functools import cache, cached_property, partial
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
-from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed
+from balsad.balsadm.backup.targets import STORED_BYTES_MAX, TEMPORARY_PREFIX, Item, MountedTarget, is_listed
 from balsad.balsadm.backup.targets.retries import Retries, is_network_error
 from balsad.balsadm.base.files import PRIVATE_DIRECTORY, PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
@@ -191,7 +191,7 @@ class SftpTarget(MountedTarget):
                 if not await client.exists(path):
                     raise
 
-    def get(self, name: str, bytes_max: int = sys.maxsize) -> bytes | None:
+    def get(self, name: str, bytes_max: int = STORED_BYTES_MAX) -> bytes | None:
         async def read(client: Any) -> bytes | None:
             try:
                 async with client.open(self._at(name), "rb") as file:
