@@ -66,6 +66,7 @@ nav:
       - guides/deleted-keys.md
       - guides/restore.md
       - guides/merge.md
+      - guides/patroni.md
       - guides/kubernetes-objects.md
       - guides/repair-by-hand.md
   - Python:

@@ -107,7 +107,8 @@ PARTS: Final = (
             "tests/integration/balsadm/operations/test_interop_lost_work_files.py",
         )),
         ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 35, ("tests/e2e/operator",)),
-        ("patroni", "restores under Patroni with a lagging standby; needs PostgreSQL", 6, (
+        ("patroni", "restores and rebuilds under Patroni with a lagging standby; needs PostgreSQL", 20, (
+            "tests/integration/balsadm/history/test_interop_patroni_matrix.py",
             "tests/integration/balsadm/history/test_interop_patroni.py",
         )),
         ("balsadm", "repairs, backups and guards with real processes", 10, ("tests/integration/balsadm",)),

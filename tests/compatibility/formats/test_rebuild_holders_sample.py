@@ -3,6 +3,8 @@
 import json
 import shutil
 
+import pytest
+
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.history.writing.lease_rule import Holder
 from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, KeptHolders, KeptKey
@@ -24,9 +26,15 @@ def test_the_sample_is_read_and_written(tmp_path):
     assert json.loads((tmp_path / HOLDERS).read_text()) == json.loads(SAMPLE.read_text())
 
 
-def test_the_sample_with_keys_of_patroni_is_read_and_written(tmp_path):
-    journal, sample = Journal(str(tmp_path)), SAMPLE.with_name("holders-patroni.json")
-    kept = KeptHolders(1798896771.5, [], {b"/pg/leader": 41, b"/pg/sync": 0})
+@pytest.mark.parametrize(
+    ("name", "kept"),
+    [
+        ("holders-patroni.json", KeptHolders(1798896771.5, [], {b"/pg/leader": 41, b"/pg/sync": 0})),
+        ("holders-v2.json", KeptHolders(1798896771.5, [], {}, {b"/pg/leader": b"db1", b"/pg/sync": b""})),
+    ],
+)
+def test_the_sample_with_keys_of_patroni_is_read_and_written(tmp_path, name, kept):
+    journal, sample = Journal(str(tmp_path)), SAMPLE.with_name(name)
     shutil.copy(sample, tmp_path / HOLDERS)
     assert KeptHolders.load(journal) == kept
 

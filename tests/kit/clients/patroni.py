@@ -91,7 +91,7 @@ class Node:
         config = {
             "scope": "pg",
             "name": name,
-            "etcd3": etcd,
+            **etcd,
             "restapi": {"listen": api, "connect_address": api},
             "watchdog": {"mode": "off"},
             "bootstrap": {"dcs": {**settings, "postgresql": {"use_pg_rewind": True}}, "initdb": ["no-sync"]},
@@ -104,7 +104,7 @@ class Node:
                 "pg_hba": rules,
                 "parameters": parameters,
                 "basebackup": {"checkpoint": "fast"},
-                "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
+                "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": f"for_{name}"}},
             },
         }
         (directory / f"{name}.yml").write_text(json.dumps(config))
@@ -179,7 +179,7 @@ class Node:
 
 
 class Patroni:
-    """A primary and a standby."""
+    """A primary and its standbys."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
@@ -197,7 +197,7 @@ class Patroni:
     def wait_for_standby(self) -> None:
         # pg_basebackup streams too, before the standby has started.
         streaming = "select 1 from pg_stat_replication where state = 'streaming' and application_name like 'db_'"
-        self.until(lambda: self.primary().query(streaming), "the standby streams")
+        self.until(lambda: len(self.primary().query(streaming) or ()) == len(self.nodes) - 1, "the standbys stream")
 
     def fail_over(self) -> Node:
         """Stop the primary, and start it again as the standby of the other node. Returns the new primary."""
@@ -208,10 +208,16 @@ class Patroni:
         self.wait_for_standby()
         return new
 
+    def lock_out(self, node: Node) -> None:
+        """From now on, a node cannot begin to replicate."""
+        assert self.primary().query(f"set synchronous_commit = local; alter role for_{node.name} nologin") is not None
+
     def stop_replication(self) -> None:
         """From now on, the standby lags."""
         primary = self.primary()
-        assert primary.query("set synchronous_commit = local; alter role replicator nologin") is not None
+        for node in self.nodes:
+            if node is not primary:
+                self.lock_out(node)
         disconnect = "select pg_terminate_backend(pid) from pg_stat_replication"
         self.until(lambda: primary.query(disconnect) == [], "the standby is disconnected")
 
@@ -272,8 +278,15 @@ class RowLoad:
 
 
 @contextlib.contextmanager
-def patroni(endpoints: Sequence[str], login: tuple[str, str] | None = None, **settings: object) -> Iterator[Patroni]:
-    """A primary with the empty table `rows`, and a standby. `endpoints` are etcd's client URLs, without TLS.
+def patroni(
+    endpoints: Sequence[str],
+    login: tuple[str, str] | None = None,
+    *,
+    size: int = 2,
+    api: str = "v3",
+    **settings: object,
+) -> Iterator[Patroni]:
+    """The primary db1 with the empty table `rows`, and standbys. `endpoints` are etcd's client URLs, without TLS.
 
     `settings` are added to Patroni's dynamic configuration.
     """
@@ -286,12 +299,17 @@ def patroni(endpoints: Sequence[str], login: tuple[str, str] | None = None, **se
         if os.geteuid() == 0:
             account = pwd.getpwnam("nobody")
             os.chown(directory, account.pw_uid, account.pw_gid)
-        service = Patroni(
-            [Node(Path(directory), name, etcd, programs, _SETTINGS | settings) for name in ("db1", "db2")]
-        )
+        section, names = {"etcd3" if api == "v3" else "etcd": etcd}, [f"db{number + 1}" for number in range(size)]
+        service = Patroni([Node(Path(directory), name, section, programs, _SETTINGS | settings) for name in names])
         for node in service.nodes:
             running.callback(node.kill)
+        first, *standbys = service.nodes
+        first.start()
+        roles = "".join(f"create role for_{node.name} replication login;" for node in standbys)
+        service.until(
+            lambda: first.query(f"{roles} create table rows (number integer primary key)") == [], "db1 starts"
+        )
+        for node in standbys:
             node.start()
         service.wait_for_standby()
-        assert service.primary().query("create table rows (number integer primary key)") is not None
         yield service

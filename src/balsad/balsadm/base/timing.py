@@ -27,6 +27,8 @@ class Timing:
     """How long a process that does not respond must run before a plan assumes that it may serve other clients."""
     wait_s: float = 120.0
     """How long a step waits for the cluster, unless the command has --timeout."""
+    election_ttls: float = 2.0
+    """How long a command waits for Patroni's nodes, in its TTLs: one for a primary to shut down, and one to start."""
 
     small_data_mib: float = 8.0
     """Below this size, a rebuild starts all members at once, because that is as quick as adding them one by one."""

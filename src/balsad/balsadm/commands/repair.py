@@ -54,7 +54,6 @@ def commands() -> list[Command]:
         switch("merge"),
         switch("delete-new"),
         switch("without-lease"),
-        switch("restore-leases"),
     ]
     return [
         Subcommand(
@@ -62,6 +61,7 @@ def commands() -> list[Command]:
             "repair.recover_dispatch:run",
             *lists("gone", "address", "members", "only"),
             text("from"),
+            *repeated("open-election"),
             *restore_point_flags(),
             *repeated("ca-key"),
             *change_flags(),
@@ -179,4 +179,5 @@ def _recover() -> list[Command]:
 
 def _new_cluster_flags() -> list[Flag]:
     """Flags of commands that make a new cluster: its backups, its members, and those that cannot come back."""
-    return restore_point_flags() + lists("members", "only", "gone") + repeated("ca-key") + change_flags()
+    leases = [switch("restore-leases")]
+    return restore_point_flags() + lists("members", "only", "gone") + repeated("ca-key") + leases + change_flags()

@@ -17,6 +17,7 @@ from balsad.balsadm.doctor.backups import with_backups
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
+    ELECTIONS,
     HASHES,
     MACHINE,
     METRICS,
@@ -51,6 +52,8 @@ def collect(
             facts = gather.with_peer_ports(facts)
         if USERS in wanted:
             facts = gather.with_auth_status(facts, client, session.loop)
+        if ELECTIONS in wanted and facts.has_quorum:
+            facts = gather.with_elections(facts, session)
         if HASHES in wanted:
             if gather.is_hashing_costly(facts) and not hashes_large_stores:
                 facts = gather.with_skipped_hashes(facts, texts("doctor.too-large"))

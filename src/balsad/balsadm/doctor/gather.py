@@ -13,8 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection, page_tls
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.doctor.key_hashes import REQUEST_S, comparable_voters, read_hashes
+from balsad.balsadm.history.writing.elections import read_elections
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,
@@ -50,6 +53,17 @@ def with_auth_status(facts: Facts, client: Client, loop: SmallLoop) -> Facts:
         except RequestError:
             return facts  # it stays unknown, and the members' findings say why
     return replace(facts, has_users=has_users)
+
+
+def with_elections(facts: Facts, session: ClusterSession) -> Facts:
+    """Add the elections of Patroni that balsadm has closed. Their index is hidden from a user who may not read it."""
+    try:
+        elections = read_elections(ClusterClient(session.client, session.loop, session))
+    except (UserEmptyError, PermissionDeniedError):
+        return facts
+    except RequestError as error:
+        return with_unread(facts, "elections", facts.title, error.text)
+    return replace(facts, election_findings=tuple(filter(None, (election.finding for election in elections))))
 
 
 def with_hashes(facts: Facts, client: Client, loop: SmallLoop) -> Facts:

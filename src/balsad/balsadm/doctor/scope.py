@@ -15,6 +15,7 @@ from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
     CHECKS,
+    ELECTIONS,
     HOSTS,
     METRICS,
     needs,
@@ -34,7 +35,7 @@ def survey_depth(ids: Sequence[str]) -> Depth:
 
 def status_sources(survey: ClusterSurvey, *, has_cluster_file: bool, is_thorough: bool) -> frozenset[str]:
     """Return the sources that `balsadm status` reads after its survey."""
-    wanted = {BACKUPS} if has_cluster_file else set()
+    wanted = {BACKUPS, ELECTIONS} if has_cluster_file else {ELECTIONS}
     if is_thorough:
         wanted |= {CERTIFICATES, METRICS}
     elif survey.failure is not None or not all(member.is_healthy for member in survey.members):

@@ -32,7 +32,6 @@ _FOLLOW_THE_CLUSTER: Final = (
     *("member", "restart", "upgrade", "certs", "protect", "backup run", "backup follow"),
 )
 """The commands that compare the cluster with the cluster file. The guard follows it in a thread of its own."""
-_ACCEPTING: Final = ("--yes", "--accept-risk")
 
 
 class Done(Exception):
@@ -73,6 +72,8 @@ class Context:
         self._has_announced = False
         self._has_borrowed = False
         """Whether the note about a member's borrowed certificates has been printed."""
+        self.salvaged_with_loss = ""
+        """The member whose salvage has lost writes. --yes was given before that was known, and does not accept it."""
         self._yes_accepts_loss = UNATTENDED not in os.environ
         """--yes accepts a loss of writes only if an operator has chosen this repair."""
 
@@ -246,12 +247,8 @@ class Context:
         """
         self.output.result["plan"] = list(steps)
         self.output.show_plan(steps)
-        is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
-        if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
-            raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command or "")
-        if is_automatic and self.output.has_risk and not self.flags.on("accept-risk"):
-            command = self.line.with_arguments(*_ACCEPTING) if self.line else self.repeated(*_ACCEPTING)
-            raise Problem("risk-not-accepted", code=REFUSED, command=command).suggest(command)
+        if self.flags.on("yes") and not self.flags.on("dry-run"):
+            self._require_acceptance()
         if self.flags.on("dry-run"):
             self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done
@@ -260,12 +257,32 @@ class Context:
         connection = self.session.connection
         name = connection.name or "yes"
         if self.output.format == "json" or not sys.stdin.isatty():
-            raise ConsentMissing("not-agreed", code=REFUSED)
+            raise ConsentMissing("not-agreed", code=REFUSED).suggest(self._with_acceptance(self.repeated()))
         self.output.clear_status_line()
         question = self.text("plan.type-name", name=name) if connection.name else self.text("plan.type-yes")
         os.write(2, f"{question}\n> ".encode())
         if sys.stdin.readline().strip() not in (name, connection.label):
             raise Problem("other-name", code=REFUSED, name=name)
+
+    def _require_acceptance(self) -> None:
+        """Raises Problem if --yes does not confirm the plan. Its command has every flag that does."""
+        line = self.line or self.repeated()
+        if not self._yes_accepts_loss and may_lose_writes(self.output.result):
+            raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self._with_acceptance(line))
+        command = self._with_acceptance(line.with_arguments("--yes"))
+        if self.salvaged_with_loss and not self.requested.get("accept-loss"):
+            raise Problem("salvage-loss", code=REFUSED, member=self.salvaged_with_loss, command=command).suggest(
+                command
+            )
+        if self.output.has_risk and not self.flags.on("accept-risk"):
+            raise Problem("risk-not-accepted", code=REFUSED, command=command).suggest(command)
+
+    def _with_acceptance(self, command: NextCommand) -> NextCommand:
+        """Add the flags that the plan needs beside --yes."""
+        needed = {"--accept-loss": self.salvaged_with_loss, "--accept-risk": self.output.has_risk}
+        return command.with_arguments(
+            *(flag for flag, is_needed in needed.items() if is_needed and flag not in command.words)
+        )
 
 
 class SilentContext(Context):

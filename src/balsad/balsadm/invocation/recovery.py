@@ -73,7 +73,7 @@ from balsad.balsadm.texts import Note
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
 _ALSO_REPORTED: Final = (
     *("data-lost", "port-taken", "scaled-down", "pod-not-member"),
-    *("member-hidden", "caller-silent", "broken-link", "client-url-shared"),
+    *("member-hidden", "caller-silent", "broken-link", "client-url-shared", "election-closed"),
 )
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
 _PASSING: Final = (
@@ -145,6 +145,10 @@ class Recovery:
         self.output.result["steps"] = self.steps
         report, situation = self._settled()
         self._check_answers(report)
+        # First, because Patroni may have no primary while another repair waits for the operator.
+        if self._open_elections(report, waits=_is_final(report, situation), is_first=True):
+            report, situation = self._settled()
+        has_waited = _is_final(report, situation)
         while not _is_final(report, situation):
             self.output.result["situation"] = situation.id.value
             self.dialog.describe(report, situation)
@@ -171,7 +175,21 @@ class Recovery:
             if action in self.attempted:  # `_operate` takes it out again if its plan was outdated
                 self._forget_answers(situation)
             report, situation = self._settled()
+        if not has_waited and self._open_elections(report, waits=True):
+            report, situation = self._settled()
         self._conclude(report, situation)
+
+    def _open_elections(self, report: Examination, *, waits: bool, is_first: bool = False) -> bool:
+        """Open Patroni's closed elections, as far as that is possible. Returns whether there were any."""
+        found = report.facts.election_findings
+        accepted = self.context.flags.texts("open-election") if is_first else []
+        if not (found or accepted) or report.facts.repair is not None:
+            return False
+        from balsad.balsadm.invocation.repairs.elections import recover_elections
+
+        if plan := recover_elections(self.context, found, accepted, waits=waits):
+            self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
+        return True
 
     def _hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
         """Leave the situation to the operator, and set the exit code. `has_failed`: its action was already tried."""

@@ -3,7 +3,7 @@
 `rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`
 from a `VerifiedState`, and show the values that this object has:
 
-    plan    leases             no key is taken from its present holder       history/writing/lease_check.py
+    plan    leases, Patroni    the rules for every way back in time          history/writing/lease_check.py
             owners and claims  no object that Kubernetes would delete        history/kubernetes/object_plan.py
             volumes            a warning about claims that will be Lost      k8s_restore_checks.py
             quota              no writes that would raise NOSPACE            write_quota.py
@@ -31,9 +31,10 @@ from balsad.balsadm.history.kubernetes.object_layout import VOLUMES, ObjectLayou
 from balsad.balsadm.history.kubernetes.object_order import write_order
 from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.kubernetes.object_writer import ObjectWriter
-from balsad.balsadm.history.live import TXN_OPS, LiveState
+from balsad.balsadm.history.live import CALL_S, TXN_OPS, LiveState
 from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.history.writing.bulk_deletions import deleted_in_bulk
+from balsad.balsadm.history.writing.elections import Api, index_key, scope_fields
 from balsad.balsadm.history.writing.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
 from balsad.balsadm.history.writing.lease_check import LeaseCheck
 from balsad.balsadm.history.writing.lease_rule import Holder, age_since
@@ -148,6 +149,8 @@ class OldKeys:
         """About what is written. `left_out` has the findings about what is not."""
         self.leases = LeaseCheck(
             client,
+            selection.old,
+            selection.prefix,
             age_since(selection.time_s),
             partial(selection.deleted_by_mistake, client),
             strips_leases=options.without_lease,
@@ -203,6 +206,8 @@ class OldKeys:
         self.warnings = await self._quota.require_space(self._put_sizes(), is_dry_run=self._options.is_dry_run)
         self.warnings += await checks.findings(self.objects, of_terminating=not selection.is_termination_explained)
         self.warnings += self._lease_warnings()
+        for scope, verdict in self.leases.closed.items():
+            self.warnings.append(Finding(id="election-closes", remedy="", facts=scope_fields(scope, verdict)))
         self.warnings += _unserved_findings(self.objects.unserved)
 
     def _lease_warnings(self) -> Iterator[Finding]:
@@ -280,6 +285,8 @@ class OldKeys:
             if keys:
                 facts = {"count": len(keys), "keys": name_keys(keys)}
                 findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
+        if kept := self.leases.patroni_kept:
+            findings.append(Finding(id="patroni-kept", remedy="", facts={"count": len(kept), "keys": name_keys(kept)}))
         if unnoticed := self.unnoticed:
             facts = {"count": len(unnoticed), "keys": name_keys(unnoticed)}
             findings.append(Finding(id="leases-unnoticed", remedy="", facts=facts))
@@ -306,6 +313,8 @@ class OldKeys:
         writer, selection = self._writer, self._selection
         await self._quota.require_space(self._put_sizes(), is_dry_run=False)
         self._revision_before = (await LiveState.at(self._client, next(iter(self._held_steps or self._sizes)))).revision
+        for scope in self.leases.closed:  # first, so that no closed election is unknown to `status`
+            await self._client.kv.put(index_key(Api.V3, scope), b"", timeout=CALL_S)
         await selection.before_writing()
 
         object_writer = ObjectWriter(writer, self.objects)

@@ -478,6 +478,8 @@ class Output:
             self.record_next(commands)
             typed = {field: self.advice(command) for field, command in (problem.commands | declared).items()}
             self.note(f"problem.{problem.id}", **problem.facts | typed)
+            if steps := _agreeing(problem, commands):
+                self._log_part("next", steps)
             return
         command_in_message = self._show_cause(problem, declared)
         if problem.way_out:
@@ -490,9 +492,7 @@ class Output:
         else:
             return
         self.record_next(commands)
-        if isinstance(problem, ConsentMissing) and len(commands) == 1 and isinstance(commands[0], NextCommand):
-            steps = [NextStep.of("next.agree", commands[0].with_arguments("--yes"))]
-        if steps:
+        if steps := _agreeing(problem, commands) or steps:
             self._log_part("next", steps)
 
     def _show_cause(self, problem: Problem, declared: Mapping[str, Advice]) -> Advice:
@@ -584,3 +584,10 @@ def _plain(value: object) -> object:
         return sorted(value)
     assert isinstance(value, Mapping), value
     return dict(value)
+
+
+def _agreeing(problem: Problem, commands: Sequence[Advice]) -> list[NextStep]:
+    """The command that confirms a plan, if only the operator's consent is missing."""
+    if isinstance(problem, ConsentMissing) and len(commands) == 1 and isinstance(commands[0], NextCommand):
+        return [NextStep.of("next.agree", commands[0].with_arguments("--yes"))]
+    return []

@@ -95,6 +95,8 @@ class StepReporter(Protocol):
 class OperationReporter(Reporter, Protocol):
     """For the engine's runner, which alone knows when a plan or a result is complete."""
 
+    has_risk: bool
+
     def findings_as(self, part: Literal["cost", "result"]) -> AbstractContextManager[None]: ...
 
     def outline_plan(self, outline: object) -> None: ...

@@ -122,7 +122,9 @@ class Texts:
         return self(self.otherwise_id(facts), command=command)
 
     def otherwise_id(self, facts: Mapping[str, Any]) -> str:
-        own = self.variant("otherwise", facts["situation"]) if isinstance(facts.get("situation"), Mapping) else ""
+        own = f"otherwise.{facts.get('otherwise')}"
+        if isinstance(facts.get("situation"), Mapping):
+            own = self.variant("otherwise", facts["situation"])
         return own if own in self else "finding.otherwise"
 
     def reason(self, id: str, facts: Mapping[str, Any]) -> str:

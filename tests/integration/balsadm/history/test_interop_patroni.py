@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 import pytest
 
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.forks import save_snapshot
 from tests.kit.clients.patroni import (
-    LEADER_KEY,
     PREFIX,
     ROOT_LOGIN,
     TTL_S,
@@ -34,9 +34,7 @@ ROWS_OF_A_TTL = 5 * TTL_S
 def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, monkeypatch, has_passwords):
     def run(*arguments):
         done = balsadm(*arguments, "-w", "json", *(["--user", ROOT_LOGIN] if has_passwords else []))
-        # Patroni keeps rewriting its status, and a rollback skips a key that has changed since its plan.
-        skipped = done.json["result"].get("changed_meanwhile")
-        assert done.code == (4 if skipped else 0), done.out + done.error
+        assert done.code == 0, done.out + done.error
         return done.json["result"]
 
     with operated(tmp_path, "3.5", monkeypatch) as cluster:
@@ -53,7 +51,7 @@ def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, mon
                 ("rollback", PREFIX, "--to", revision),
                 ("restore", "latest", "--target", tmp_path / "backups"),
             ):
-                assert run(*arguments, "--yes")["leased"] >= 1
+                run(*arguments, "--yes")
                 load.wait_for_rows(ROWS_OF_A_TTL)
                 load.assert_intact()
                 assert load.writers == [old.name, new.name], service.logs()
@@ -119,19 +117,6 @@ def scene(tmp_path, monkeypatch, *, has_failed_over, lags=True, **settings):
         assert {kv.key.decode(): kv.lease for kv in client.kv.get("/", prefix=True).kvs}.items() >= others.items()
 
 
-@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
-@pytest.mark.parametrize("has_failed_over", [False, True], ids=["same-primary", "failover"])
-@pytest.mark.parametrize("is_lost", [False, True], ids=["readable", "lost"])
-def test_a_restore_loses_no_row_of_a_lagging_standby(tmp_path, monkeypatch, is_lost, has_failed_over, is_synchronous):
-    with scene(tmp_path, monkeypatch, has_failed_over=has_failed_over, synchronous_mode=is_synchronous) as before:
-        if is_lost:
-            before.lose_all_data()
-            before.service.until(lambda: not before.primary.is_primary, "the primary is demoted")
-        before.restore()
-        before.wait_for_rounds()
-        assert before.service.primary() is before.primary
-
-
 @pytest.mark.parametrize("failsafe_mode", [False, True], ids=["plain", "failsafe"])
 def test_the_election_waits_for_a_primary_that_is_slow_to_restart(tmp_path, monkeypatch, failsafe_mode):
     with scene(tmp_path, monkeypatch, has_failed_over=True, failsafe_mode=failsafe_mode) as before:
@@ -140,8 +125,11 @@ def test_the_election_waits_for_a_primary_that_is_slow_to_restart(tmp_path, monk
             with standby.frozen():  # in failsafe mode, a primary stays while all nodes respond
                 before.lose_all_data()
                 before.service.until(lambda: not before.primary.is_primary, "the primary shuts down")
-            before.restore()
-            before.wait_for_rounds()
+            with monkeypatch.context() as patch:
+                patch.setattr(TIMING, "wait_s", TTL_S)
+                assert balsadm("restore", before.snapshot, "--yes").code == 1
+            assert not standby.is_primary
+        assert balsadm("recover", "--yes").code == 0
         assert before.service.primary() is before.primary
 
 
@@ -158,23 +146,3 @@ def test_a_slow_primary_keeps_the_leader_key_of_a_readable_cluster(tmp_path, mon
             before.restore()
             before.wait_for_rounds()
         assert before.service.primary() is before.primary
-
-
-def test_a_primary_in_failsafe_mode_is_not_restarted(tmp_path, monkeypatch):
-    with scene(tmp_path, monkeypatch, has_failed_over=False, failsafe_mode=True) as before:
-        started = before.primary.query("select pg_postmaster_start_time()")
-        before.lose_all_data()
-        before.restore()
-        before.service.until(lambda: before.client.kv.get(LEADER_KEY).kvs, "there is a leader")
-        before.wait_for_rounds()
-        assert before.primary.query("select pg_postmaster_start_time()") == started
-
-
-@pytest.mark.parametrize("failsafe_mode", [False, True], ids=["plain", "failsafe"])
-def test_the_standby_takes_over_from_a_dead_primary(tmp_path, monkeypatch, failsafe_mode):
-    settings = {"synchronous_mode": True, "failsafe_mode": failsafe_mode}
-    with scene(tmp_path, monkeypatch, has_failed_over=True, lags=False, **settings) as before:
-        before.lose_all_data()
-        before.primary.kill()
-        before.restore()
-        assert before.service.primary() is not before.primary

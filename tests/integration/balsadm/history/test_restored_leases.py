@@ -1,17 +1,21 @@
 """Keys with leases in a restore of the whole cluster."""
 
+import json
 import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.invocation.context import Context
 from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.forks import save_snapshot
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.waiting import wait_until
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
 HOUR_S = 3600
@@ -115,12 +119,24 @@ def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkey
             for key, value in {"sync": name, "status": name, "config": config}.items():
                 client.kv.put(scope + key, value)
 
-        def restored():
+        def restored(code):
             done = balsadm("restore", snapshot, "--yes")
-            assert done.code == 0, done.out + done.error
-            kvs = {kv.key.decode().removeprefix(scope): kv for kv in client.kv.get(scope, prefix=True).kvs}
-            ttl_s = client.lease.time_to_live(kvs["leader"].lease).grantedTTL
-            return {key: kv.value for key, kv in kvs.items() if "/" not in key}, ttl_s, kvs
+            assert done.code == code, done.out + done.error
+            return {kv.key.decode().removeprefix(scope): kv for kv in client.kv.get(scope, prefix=True).kvs}
+
+        def run(*arguments):
+            done = balsadm(*arguments, "-w", "json").json
+            return done["code"], [
+                item["facts"]["state"] for item in done["findings"] if item["id"] == "election-closed"
+            ]
+
+        def report(name, position):
+            fields = {"api_url": "-", "state": "running", "role": "replica", "xlog_location": position}
+            client.kv.put(f"{scope}members/{name}", json.dumps(fields))
+
+        def elect_once_open():
+            wait_until(lambda: b"balsadm" not in client.kv.get(f"{scope}status").kvs[0].value, "it is opened")
+            client.kv.put(f"{scope}leader", "db3")
 
         old_config = b'{"ttl": 100}'
         lead("db1", old_config)
@@ -132,9 +148,15 @@ def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkey
             refused = balsadm("restore", snapshot, "--yes", "-w", "json").json
         assert (refused["code"], refused["findings"][-1]["id"]) == (3, "lock-changed-hands")
 
-        values, ttl_s, kvs = restored()
-        assert (values, ttl_s) == ({"leader": b"db2", "sync": b"db2", "status": b"db2", "config": old_config}, 600)
-        assert kvs["members/db2"].lease == kvs["leader"].lease and "members/db1" not in kvs
+        with monkeypatch.context() as patch:
+            moved = '{"optime": 70}'
+            patch.setattr(staging, "ensure_staged", lambda *given: (send(*given), moves and moves.pop()()))
+            moves = [lambda: client.kv.put(f"{scope}status", moved)]
+            kvs = restored(0)
+        assert [kvs[name].value for name in ("leader", "sync", "config")] == [b"db2", b"db2", b"{}"]
+        assert kvs["status"].value == moved.encode()
+        assert client.lease.time_to_live(kvs["leader"].lease).grantedTTL == 600
+        assert kvs["members/db2"].lease == kvs["leader"].lease
 
         with monkeypatch.context() as patch:
             patch.setattr(staging, "ensure_staged", lambda *given: (send(*given), cluster[0].kill()))
@@ -143,4 +165,37 @@ def test_patroni_keeps_its_present_state_or_waits_for_all_nodes(tmp_path, monkey
         assert balsadm("recover", "abandon", "--yes").code == 0
 
         shutil.rmtree(cluster[0].data_dir / "member")
-        assert restored()[:2] == ({"leader": b"", "status": b"db1", "config": old_config}, 200)
+        with monkeypatch.context() as patch:
+            patch.setattr(TIMING, "election_ttls", 0)
+            kvs = restored(1)
+            assert (kvs.keys(), kvs["status"].lease) == ({"status", "config"}, 0)
+
+            monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "another-host"))
+            report("db3", 50)
+            for command in (["status"], ["doctor", "--skip-hosts"], ["recover", "--yes", "--accept-risk"]):
+                assert run(*command) == (1, ["absent"]), command
+        assert run("recover", "--open-election", "/other/", "--yes")[0] == 2
+        assert run("recover", "--open-election", scope)[0] == 3
+
+        report("db1", 40)
+        assert run("status") == (1, ["ready"])
+        with ThreadPoolExecutor(1) as pool:
+            elected = pool.submit(elect_once_open)
+            assert run("recover", "--yes") == (0, [])
+            elected.result()
+        assert not client.kv.get("/balsad/", prefix=True).kvs
+
+
+def test_a_mutex_does_not_return_after_a_total_loss_and_its_holder_loses_its_lease(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
+        locking, caching = (client.lease.grant(HOUR_S).ID for _ in range(2))
+        for key, lease in {f"/mutex/{locking:x}": locking, "/worker": locking, "/cache": caching}.items():
+            client.kv.put(key, "", lease=lease)
+        save_snapshot(cluster[0].client_url, tmp_path / "snapshot.db")
+        cluster[0].kill()
+        shutil.rmtree(cluster[0].data_dir / "member")
+
+        assert balsadm("restore", tmp_path / "snapshot.db", "--yes").code == 0
+
+        assert [kv.key for kv in client.kv.get("/", prefix=True).kvs] == [b"/cache"]
+        assert [lease.ID for lease in client.lease.list().leases] == [caching]

@@ -80,8 +80,6 @@ def test_a_full_backup_has_the_v2_keys_and_a_restore_returns_them(tmp_path, monk
         v2(host, "PUT", "/net/subnets/a", value="host-a")
         v2(host, "PUT", "/net/lease", value="", ttl=3600)
         v2(host, "PUT", "/net/empty", dir="true", ttl=3600)
-        for name, value in {"initialize": "7001", "config": '{"ttl": 30}', "leader": "db1", "sync": "old"}.items():
-            v2(host, "PUT", f"/pg/{name}", value=value)
         expected, backup = listed(), run("backup", "run").json
         assert (backup["code"], backup["result"]["stores"]) == (0, ["v3", "v2"])
         host.kill()
@@ -91,8 +89,6 @@ def test_a_full_backup_has_the_v2_keys_and_a_restore_returns_them(tmp_path, monk
 
         assert restored.code == 0, restored.out + cluster.logs()
         assert listed() == expected
-        patroni = {node["key"]: node["value"] for node in v2(host, "GET", "/pg")["nodes"]}
-        assert (patroni["/pg/leader"], "/pg/sync" in patroni) == ("", False)
 
     (part,) = tmp_path.glob("backups/*/v2-keys")
     part.write_bytes(part.read_bytes()[::-1])

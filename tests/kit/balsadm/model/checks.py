@@ -29,6 +29,9 @@ from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.restore_points import resolver
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.opening import verifier
+from balsad.balsadm.history.opening.v2_keys import V2State
+from balsad.balsadm.operations.rebuild.sources import file
+from balsad.balsadm.operations.rebuild.sources.file import SourceFile
 from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.errors import RequestError
@@ -234,8 +237,10 @@ class Checker:
         """Prepare a source as a restore of the whole cluster does, and start a member on it."""
         server = self._world.server_class(self._world.directory / f"quota-{next(self._world.numbers)}")
         with closing(server):
-            with verifier.prepared_source(str(snapshot), snapshot.name, quota_bytes) as source:
-                server.restore(Path(source))
+            source, new_db = SourceFile(str(snapshot), snapshot.name, None), snapshot.with_suffix(".new")
+            verifier.verify_source(source.path, source.name)
+            file.make_db(source, str(new_db), V2State(), quota_bytes)
+            server.restore(new_db)
             server.start(f"--quota-backend-bytes={quota_bytes}")
             response = server.call(lambda client: client.kv.get(b"\0", b"\0"))
             keys = {kv.key: (kv.value, kv.mod_revision, kv.lease) for kv in response.kvs}

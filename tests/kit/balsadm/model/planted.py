@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
@@ -33,8 +33,9 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.repair import restore
-from balsad.balsadm.history.opening import sources, verifier
+from balsad.balsadm.history.opening import sources
 from balsad.balsadm.history.opening.snapshot_file import check_hash
+from balsad.balsadm.operations.rebuild.sources import file
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.restore import RestoreOptions
 from tests.kit.balsadm.model.seeds import plan
@@ -158,7 +159,7 @@ def unnamed_backups_are_skipped(patch: MonkeyPatch) -> None:
 
 
 def quota_is_ignored(patch: MonkeyPatch) -> None:
-    patch.setattr(verifier, "prepared_source", lambda path, *_: nullcontext(path))
+    patch.setattr(file, "make_db", lambda source, db, *_: shutil.copy(source.path, db))
 
 
 def any_target_is_a_directory(patch: MonkeyPatch) -> None:

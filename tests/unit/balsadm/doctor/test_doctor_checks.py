@@ -251,6 +251,7 @@ def test_each_check_has_a_planted_fault() -> None:
     elsewhere = {"repair-blocked", "flags-ignored", "pod-not-member", "scaled-down"}
     elsewhere |= {"peer-port-open"}  # test_certs_client_certificate.py
     elsewhere |= {"broken-link", "gateway-off"}  # test_survey_links.py, test_interop_gateway.py
+    elsewhere.add("election-closed")  # test_restored_leases.py
     elsewhere.add("members-missing")  # test_interop_missing_members.py
     elsewhere |= {"rebuild-unfinished", "member-retired"}  # test_survey_waiting_members.py
     assert {*PLANTED, *FROM_BACKUP_TARGET, *elsewhere} == CHECKS.keys()

@@ -40,11 +40,6 @@ def test_a_key_that_is_named_after_its_long_lease_is_a_lock(key, is_deleted_by_m
     assert judge_lease(key, holder, None, ttl_s=300, age_s=60, is_deleted_by_mistake=is_deleted_by_mistake) is verdict
 
 
-def test_an_election_returns_to_a_cluster_that_has_lost_its_lease():
-    verdict = judge_lease(b"/election/2a", Holder(0x2A, 40), None, ttl_s=300, age_s=60, is_live=False)
-    assert verdict is LeaseVerdict.OUTLASTS
-
-
 @pytest.mark.parametrize("is_file", [True, False])
 def test_a_freshly_copied_file_or_an_undated_state_hands_no_usual_lock_back(is_file):
     age_s = age_since(time_of_file(time.time()) if is_file else None)

@@ -88,7 +88,9 @@ def _show(context: Context, merge: Merge, keys: OldKeys, name: str) -> None:
     output, copy, source = context.output, merge.comparison.theirs, source_of_restore(context)
     # Leave out what will not be written: Kubernetes objects that lack their owner or claim (`stranded`), those whose
     # replacement would lose a claim or volume (`claim_owners`), and keys that have another lease holder now (`held`).
-    plan = merge.plan.without({*keys.objects.stranded, *keys.objects.claim_owners, *keys.leases.held})
+    plan = merge.plan.without(
+        {*keys.objects.stranded, *keys.objects.claim_owners, *keys.leases.held, *keys.leases.patroni_kept}
+    )
     output.say_detail("merge.common", name=name, revision=merge.comparison.common)
     show_with_commands(context, merge_report(merge.layout, plan, source))
     show_checks(context, keys, source)

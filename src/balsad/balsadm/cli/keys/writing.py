@@ -20,10 +20,12 @@ from balsad.balsadm.cli.keys.write_reports import (
     unnoticed_report,
 )
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.cluster.cluster_client import read_quota_bytes
+from balsad.balsadm.cluster.cluster_client import connect, read_quota_bytes
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.comparing.key_groups import name_keys
 from balsad.balsadm.history.live import TXN_OPS
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.elections import open_elections
 from balsad.balsadm.operations.old_keys import OldKeys, Selection, WriteOptions, stranded_findings
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.texts import Note
@@ -63,6 +65,8 @@ def show_checks(context: Context, keys: OldKeys, source: SourceArguments) -> Non
     output.result.setdefault("changed_meanwhile", [])
     output.record(*keys.left_out)
     output.show(leases_report(keys.objects.layout, keys.expired, sorted(keys.leases.held), sorted(keys.leases.run_out)))
+    if kept := keys.leases.patroni_kept:
+        output.show(Report(cost=[Note("finding.patroni-kept", {"count": len(kept), "keys": name_keys(kept)})]))
     if keys.unnoticed:
         # With a key that has a new holder, the flag would take that too.
         retry = None if keys.leases.held else context.repeated("--restore-leases")
@@ -105,6 +109,9 @@ def showing_result(
                 error.code = PARTLY
         raise
     _show_outcome(context, keys, done(len(keys.outcome.written)), changed_finding)
+    if keys.leases.closed:
+        with context.output.findings_as("result"):
+            context.output.report(*open_elections(connect(context.session), context.output))
 
 
 @contextmanager

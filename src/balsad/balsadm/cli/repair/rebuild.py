@@ -18,6 +18,7 @@ from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.base.files import make_private_directory
 from balsad.balsadm.base.journal import new_stamp
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import launcher, make_runner
 from balsad.balsadm.cli.repair.reporting import say_backups
@@ -28,7 +29,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.guard import state
 from balsad.balsadm.history.opening.sources import OpenedSource
 from balsad.balsadm.history.opening.v2_keys import V2State
-from balsad.balsadm.history.opening.verifier import prepared_source
+from balsad.balsadm.history.opening.verifier import verify_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -37,17 +38,18 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.launcher import refuse_for_pods
-from balsad.balsadm.invocation.repairs.rebuild import members_of_source, old_leases, origin_of, rebuild_cluster
-from balsad.balsadm.operations.member_data.archives import NewData, write_archives
+from balsad.balsadm.invocation.repairs.rebuild import members_of_source, origin_of, rebuild_cluster
+from balsad.balsadm.operations.member_data.archives import NEW_DB, NewData, write_archives
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning.request import parse_members, wanted_members
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
-from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
+from balsad.balsadm.operations.rebuild.sources.file import SourceFile, make_db
+from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch
 from balsad.balsadm.operations.rebuild.sources.v2_data import can_start_with_v2
+from balsad.balsadm.operations.rebuild.sources.way_back import WayBack
 from balsad.balsadm.operations.rebuild.succession import read_past
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
-from balsad.balsadm.texts import Note
 
 
 def quorum(context: Context) -> None:
@@ -194,24 +196,29 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     # The new data gets a revision above this one, so that clients never see the revision go back.
     reached = known_revision(context, cluster, source)
-    # `auth` has the cluster's users if the source would disable its authentication; otherwise it is None.
-    v2, auth = source.read_v2(), auth_to_keep(source.path, cluster, (), context.backups)
+    v2 = source.read_v2()
     if v2.saved and not _can_start_with_v2(cluster, hosts):
         context.output.find("v2-stored-only", about=source.name)
         v2 = V2State()
-    with prepared_source(source.path, source.name) as prepared:
-        # `prepared` is a db file that may be edited. `leases` decides which of the source's keys with leases are kept,
-        # and is None with --restore-leases, which keeps all. `added` are the cluster's keys that the db lacks.
-        leases = old_leases(context, cluster, source, is_deferred=True)
-        added = () if leases is None else leases.apply(prepared)
-        v2 = v2 if leases is None else leases.apply_v2(v2)
-        if auth is not None:
-            auth.write(prepared)
-            context.output.add_cost(Note("rebuild.keeps-auth", {}))
+    way_back = WayBack(
+        time_s=source.time_s,
+        cluster=cluster,
+        users=UserSearch((), context.backups),
+        restores_leases=bool(context.requested.get("restore-leases")),
+        is_deferred=True,
+    )
+    verify_source(source.path, source.name)
+    with scratch_dir(os.environ, "restores") as scratch:
+        db = os.path.join(scratch, NEW_DB)
+        applied = make_db(SourceFile(source.path, source.name, way_back), db, v2)
         make_private_directory(directory)
+        v2, token = applied.v2, f"restored-{stamp}"
         restored = write_archives(
-            prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved, added=added
+            db, hosts, directory, token, reached, includes_db=True, v2_tree=v2.saved, added=applied.added
         )
+    context.output.add_cost(*applied.cost)
+    if applied.leased_count:
+        context.output.result["leased"] = applied.leased_count
     for host in hosts:
         write_script(host, directory, stamp)
     context.output.result.update(

@@ -42,6 +42,7 @@ USERS: Final = "users"
 MACHINE: Final = "machine"
 HOSTS: Final = "hosts"
 PEER_PORTS: Final = "peer-ports"
+ELECTIONS: Final = "elections"
 
 _STALE_BACKUP_SYMPTOMS: Final = ("changes-behind", "backup-old", "no-backup", "backup-unproven")
 
@@ -170,6 +171,13 @@ CHECKS: Final[dict[str, Check]] = {
     "disk-not-mounted": Check(member_health.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
     "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
     "went-back": Check(availability.went_back, is_advised=True, severity=ERROR, in_status=True),
+    "election-closed": Check(
+        lambda facts: facts.election_findings,
+        (ELECTIONS,),
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.EXPECTED_OF_OPERATION,
+    ),
     "caller-silent": Check(availability.caller_silent, severity=ERROR, in_status=True),
     "broken-link": Check(urls.broken_link, in_status=True),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),

@@ -18,11 +18,12 @@ A `Refusal` may offer an *alternative*: the nearest point that can be restored, 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
+from balsad.balsadm.backup.catalog.chain import NO_LIMIT
 from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, is_of_other_cluster, newest_target
 from balsad.balsadm.backup.configuration.settings import BackupSettings
@@ -75,7 +76,8 @@ def from_best_target(
     # With one target, there is no choice. `named` is the backup that the request names, possibly by a prefix.
     if settings.for_copy() is None:
         (only,) = targets.readable
-        return use(only, replace(request, backup=only.named.name if only.named else ""))
+        with _explaining_fallback(output, request):
+            return use(only, replace(request, backup=only.named.name if only.named else ""))
     candidates = _candidates(targets.readable, request)
     if _is_end(request):
         # A target whose end is unknown may have newer data. A restore is then refused, and a mere read gets a note.
@@ -95,7 +97,28 @@ def from_best_target(
         else:
             report_target(settings, output, candidate.target, problems)
             return result
-    raise _best_refusal(output, candidates, problems)
+    with _explaining_fallback(output, request):
+        raise _best_refusal(output, candidates, problems)
+
+
+@contextmanager
+def _explaining_fallback(output: Reporter, request: Request) -> Iterator[None]:
+    """Before a refusal that offers an older backup, say why each newer one that fits the request was skipped."""
+    try:
+        yield
+    except Refusal as refusal:
+        if (point := refusal.alternative) is not None:
+            skipped = []
+            for backup in point.stored.backups:
+                manifest = backup.manifest
+                is_newer = manifest.time_ms > point.chain.base.time_ms and backup.name != refusal.facts.get("name")
+                fits = manifest.revision <= (request.revision or NO_LIMIT)
+                if is_newer and fits and manifest.time_ms <= (request.time_ms or NO_LIMIT) and not backup.is_usable:
+                    is_intact = backup.is_complete and not backup.damaged_files
+                    output.add_note("restore.skips-failed" if is_intact else "restore.skips-damaged", name=backup.name)
+                    skipped.append(backup.name)
+            refusal.facts["skipped_backups"] = skipped
+        raise
 
 
 def _is_end(request: Request) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -18,7 +18,6 @@ from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparing.comparison import KeySet, pack_entry
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.output.reporter import Reporter
-from balsad.base.go.timestamps import NS
 from balsad.server.offline.errors import OpsError
 from balsad.server.v2store.node import Node
 from balsad.server.v2store.recovery import recover
@@ -52,15 +51,6 @@ class V2State:
         """Return the values by key, without the cluster's own records and the store's internal prefix for keys."""
         return {_encoded(path.removeprefix(KEYS_NAMESPACE)): _encoded(value) for path, value in self._values().items()}
 
-    def edited(self, removed: Iterable[bytes], added: Iterable[tuple[bytes, bytes, int]]) -> V2State:
-        """Return a copy without the keys in `removed`, and with those in `added`: (key, value, TTL in seconds)."""
-        tree, now_ns = self._tree(), time.time_ns()
-        for key in removed:
-            tree.delete_tree(_path_of(key))
-        for key, value, ttl_s in added:
-            tree.set(_path_of(key), value=value.decode(), expires_ns=now_ns + ttl_s * NS, now_ns=now_ns)
-        return V2State(save(tree), self.is_complete)
-
     def _values(self) -> dict[str, str]:
         return {node.path: node.value for node in _client_keys(self._tree())}
 
@@ -73,10 +63,6 @@ class V2State:
 
 def _encoded(text: str) -> bytes:
     return text.encode(errors="surrogateescape")
-
-
-def _path_of(key: bytes) -> str:
-    return KEYS_NAMESPACE + key.decode(errors="surrogateescape")
 
 
 def _client_keys(tree: Store) -> Iterator[Node]:

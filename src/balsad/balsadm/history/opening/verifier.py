@@ -19,7 +19,7 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
+from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.output.progress import stage
 from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import RequestError
@@ -86,17 +86,6 @@ def require_quota(path: str, name: str, quota_bytes: int) -> None:
     if 0 < quota_bytes <= os.path.getsize(path):
         sizes = {"size": humanize_bytes(os.path.getsize(path)), "quota": humanize_bytes(quota_bytes)}
         raise Problem("source-over-quota", code=REFUSED, name=name, **sizes)
-
-
-@contextmanager
-def prepared_source(path: str, name: str, quota_bytes: int = 0) -> Iterator[str]:
-    """A temporary db file for a new cluster, verified and compacted. Raises Problem."""
-    verify_source(path, name)
-    with scratch_dir(os.environ, "restores") as scratch:
-        target = os.path.join(scratch, "source.db")
-        compact_source(path, name, target, quota_bytes, moves_it=is_scratch_file(path))
-        require_quota(target, name, quota_bytes)
-        yield target
 
 
 def trim(path: str) -> None:

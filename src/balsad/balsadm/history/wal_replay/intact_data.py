@@ -48,12 +48,24 @@ class AppliedLog:
 
 
 @contextmanager
-def applied_log(db: str, wal_dir: str, scratch: str, await_puts: Callable[[], LoggedPuts]) -> Iterator[AppliedLog]:
+def applied_log(
+    db: str,
+    wal_dir: str,
+    scratch: str,
+    await_puts: Callable[[], LoggedPuts],
+    inspect: Callable[[Store], None] = lambda _: None,
+) -> Iterator[AppliedLog]:
     """Neither `db` nor `wal_dir` is changed. `scratch` is an empty directory. Raises NotIntactError, OSError.
 
     `wal_dir` needs only the end of the log. `await_puts` returns the puts of all of it, which are read meanwhile.
+    `inspect` is called with the store that has applied the log.
     """
     member, key_counts = DataDir(os.path.join(scratch, "data")), []
+
+    def count_and_inspect(store: Store) -> None:
+        key_counts.append(_count_keys_if_complete(store))
+        inspect(store)
+
     with ExitStack() as files:
         try:
             with scan_log(wal_dir) as log, open_view(db, ScanDisk()) as view:
@@ -61,7 +73,7 @@ def applied_log(db: str, wal_dir: str, scratch: str, await_puts: Callable[[], Lo
                 last_index, commit = _require_continuation(view, applied, log), log.commit
                 disk = files.enter_context(trial_member(db, member.path, check_it=None))
                 append_entries(member.wal, log.entries(range(applied + 1, last_index + 1)))
-                run_member(member.path, disk, lambda store: key_counts.append(_count_keys_if_complete(store)))
+                run_member(member.path, disk, count_and_inspect)
                 restore_membership(view, disk)
                 puts = await_puts()
                 if puts.last_index < min(applied, log.last_index) and applied > log.snapshot_index:

@@ -1,4 +1,4 @@
-"""Applies the rule for keys with leases (lease_rule.py) to old keys that are about to be written to a cluster.
+"""Carries out `judge_old_state` (old_state.py) on old keys that are about to be written to a running cluster.
 
 In a `Difference`, `old` is the key as it is to be written back, and `new` is the key as the cluster has it now. A key's
 *holder* is its lease together with its create revision. `LeaseCheck` sorts the keys with leases like this:
@@ -7,6 +7,8 @@ In a `Difference`, `old` is the key as it is to be written back, and `new` is th
     it may be a released lock, and its old lease lives      left out, in `run_out`
     it goes back to a holder that has lost it               permitted, in `returning`
     any other                                               permitted
+
+Patroni's keys are left out, in `patroni_kept`, or close its election, in `closed`. Users are never written.
 
 All coroutines raise RequestError.
 """
@@ -18,10 +20,15 @@ from contextlib import suppress
 from itertools import islice
 
 from balsad.balsadm.history.changes import Difference
-from balsad.balsadm.history.live import CALL_S
+from balsad.balsadm.history.live import CALL_S, LiveState
+from balsad.balsadm.history.state import State
+from balsad.balsadm.history.writing import patroni
+from balsad.balsadm.history.writing.elections import INDEX, read_scope
 from balsad.balsadm.history.writing.key_writer import CONCURRENT_WRITES, finish_all
-from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict, holder_of, judge_lease
+from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict, holder_of
+from balsad.balsadm.history.writing.old_state import Judgement, Keys, judge_old_state
 from balsad.client import Client
+from balsad.client.messages import KeyValue
 from balsad.errors import PermissionDeniedError
 
 
@@ -49,23 +56,60 @@ class LiveLeases:
             self.ttls.update((response.ID, response.grantedTTL) for response in responses if response.TTL >= 0)
 
 
+class _PatroniValues:
+    """The old and the present keys of the scopes that differences have touched. Each is read once."""
+
+    def __init__(self, client: Client, old: State, prefix: bytes) -> None:
+        self.old: dict[bytes, bytes] = {}
+        self.present: dict[bytes, bytes] = {}
+        self._client = client
+        self._old_state = old
+        self._prefix = prefix
+        self._scopes: set[bytes] = set()
+
+    async def read(self, changes: Sequence[Difference]) -> None:
+        candidates = {scope for change in changes if (scope := patroni.scope_of(change.key))} - self._scopes
+        if not candidates:
+            return
+        now = await LiveState.at(self._client, changes[0].key)
+        old = {change.key: change.old for change in changes if change.old}
+        present = {change.key: change.new for change in changes if change.new}
+        marks = sorted(scope + name for scope in candidates for name in (patroni.INITIALIZE, patroni.CONFIG))
+        with suppress(PermissionDeniedError):  # a user who may read only one key
+            old |= await self._old_state.load(marks)
+            present |= await now.load(marks)
+        found = (patroni.find_scopes(_values(old)) | patroni.find_scopes(_values(present))) & candidates
+        for scope in found:
+            self.old |= _values(await read_scope(self._old_state, scope))
+            self.present |= _values(await read_scope(now, scope))
+        if found:
+            self._scopes |= found
+            await self._old_state.keys(self._prefix)  # a file remembers only its last listing
+
+
+def _values(kvs: Mapping[bytes, KeyValue]) -> dict[bytes, bytes]:
+    return {key: kv.value for key, kv in kvs.items()}
+
+
 class LeaseCheck:
     """Filters the differences that a rollback would undo, and collects the keys that it leaves out."""
 
     def __init__(
         self,
         client: Client,
+        old: State,
+        prefix: bytes,
         age_s: float,
         find_mistakes: Callable[[Mapping[bytes, Holder]], Awaitable[Set[bytes]]],
         *,
         strips_leases: bool,
         permits_all: bool,
     ) -> None:
-        """`age_s` is the age of the old state.
+        """All keys begin with `prefix`. `age_s` is the age of the `old` state.
 
         `find_mistakes` selects those of some absent keys that were deleted with the keys of other leases.
         `strips_leases`: the keys will be written without their leases, so none are read.
-        `permits_all`: no key is left out.
+        `permits_all`: no key is left out because of its lease.
         """
         self.live: set[int] = set()
         """The living leases of the differences that have been yielded."""
@@ -77,6 +121,11 @@ class LeaseCheck:
         """The keys that are left out, while their old holders still renew a lease that lacks them."""
         self.returning: set[bytes] = set()
         """The keys that are not left out, and go back to a holder that has lost them."""
+        self.patroni_kept: set[bytes] = set()
+        """The keys of Patroni that stay as they are."""
+        self.closed: dict[bytes, patroni.ScopeVerdict] = {}
+        """The scopes whose election the permitted differences close."""
+        self._patroni = _PatroniValues(client, old, prefix)
         self._leases = LiveLeases(client)
         self._age_s = age_s
         self._find_mistakes = find_mistakes
@@ -84,17 +133,29 @@ class LeaseCheck:
         self._permits_all = permits_all
 
     async def permitted(self, changes: AsyncIterable[Difference]) -> AsyncIterator[Difference]:
-        """Yield the differences that may be undone. Those with leases come last, so that they are judged together."""
-        leased: list[Difference] = []
+        """Yield the differences that may be undone. Those that a rule may concern come last, judged together."""
+        pending: list[Difference] = []
         async for change in changes:
-            if holder_of(change.old) or holder_of(change.new):
-                leased.append(change)
+            if change.key.startswith(INDEX):  # it describes the present, like the keys of Patroni that stay
+                continue
+            if holder_of(change.old) or holder_of(change.new) or patroni.scope_of(change.key):
+                pending.append(change)
             else:
                 yield change
-        await self._read_leases(leased)
-        mistakes = set[bytes]() if self._permits_all else await self._mistakes_among(leased)
-        for change in leased:
-            if self._permits_all or self._permits(change, self._judge(change, change.key in mistakes)):
+        await self._patroni.read(pending)
+        await self._read_leases(pending)
+        judgement = self._judge(pending)
+        if mistakes := await self._mistakes_among(pending, judgement):
+            judgement = self._judge(pending, mistakes)
+        kept, closing = judgement.kept, judgement.closing
+        for change in pending:
+            key, scope = change.key, patroni.scope_of(change.key) or b""
+            if key in closing and key == scope + patroni.STATUS:
+                self.closed[scope] = judgement.scopes[scope]
+                yield Difference(key, KeyValue(key=key, value=closing[key]), change.new)
+            elif key in kept or key in closing:
+                self.patroni_kept.add(key)
+            elif key not in judgement.leases or self._permits(change, judgement.leases[key]):
                 yield change
 
     async def _read_leases(self, changes: Sequence[Difference]) -> None:
@@ -106,7 +167,7 @@ class LeaseCheck:
         await self._leases.read(old.lease for change in lost if (old := holder_of(change.old)))
         self.live.update(self._leases.ttls)
 
-    async def _mistakes_among(self, changes: Sequence[Difference]) -> Set[bytes]:
+    async def _mistakes_among(self, changes: Sequence[Difference], judgement: Judgement) -> Set[bytes]:
         """Return the keys that were deleted by mistake, together with the keys of other leases.
 
         The history is searched only for those whose verdict depends on it: absent keys whose old lease still exists,
@@ -114,17 +175,21 @@ class LeaseCheck:
         """
         doubtful = {}
         for change in changes:
-            old = holder_of(change.old)
-            if old and old.lease in self.live and change.new is None and self._judge(change).is_left_out:
+            old, verdict = holder_of(change.old), judgement.leases.get(change.key)
+            if old and old.lease in self.live and change.new is None and verdict and verdict.is_left_out:
                 doubtful[change.key] = old
         return await self._find_mistakes(doubtful) if doubtful else set()
 
-    def _judge(self, change: Difference, is_deleted_by_mistake: bool = False) -> LeaseVerdict:
-        """Apply the rule of lease_rule.py to one key."""
-        old, present = holder_of(change.old), holder_of(change.new)
-        ttl_s = self._leases.ttls.get(old.lease) if old else None
-        return judge_lease(
-            change.key, old, present, ttl_s=ttl_s, age_s=self._age_s, is_deleted_by_mistake=is_deleted_by_mistake
+    def _judge(self, changes: Sequence[Difference], mistakes: Set[bytes] = frozenset()) -> Judgement:
+        old = {change.key: holder for change in changes if (holder := holder_of(change.old))}
+        present = {change.key: holder for change in changes if (holder := holder_of(change.new))}
+        return judge_old_state(
+            Keys(holders=old, patroni_values=self._patroni.old),
+            Keys(holders=present, patroni_values=self._patroni.present),
+            ttls=self._leases.ttls,
+            age_s=self._age_s,
+            mistakes=mistakes,
+            restores_leases=self._permits_all,
         )
 
     def _permits(self, change: Difference, verdict: LeaseVerdict) -> bool:

@@ -1,18 +1,19 @@
 """Which keys with leases may go back in time. It is pure.
 
-Such a key says that a process is alive and holds something. A Patroni node that finds its name in `leader` promotes its
-database without an election, however far it lags. But a process notices only the loss of its lease, never that of its
-key: a service whose registration is left out stays unregistered. So, for a key that had a lease:
+Such a key says that a process is alive and holds something. Two processes must not believe that of one lock.
+But a process notices only the loss of its lease, never that of its key: a service whose registration is left out stays
+unregistered. So, for a key that had a lease:
 
     the cluster has it with the same lease and create revision    SAME_HOLDER    it goes back
     the cluster has it with another lease or create revision      OTHER_HOLDER   the present key stays
     its lease lives, and it was deleted with those of others      NOT_RELEASED   it goes back, and the plan says so
-    its lease lives, and ends its name as in etcd's own locks     RELEASED       it is left out
     without renewal, its lease would have run out                 RUN_OUT        it is left out
+    its lease ends its name, as in etcd's own locks               RELEASED       it is left out
     its lease is longer, as for sessions or caches                OUTLASTS       it goes back, and the plan says so
 
 The create revision is a key's place in the queue of an election or a mutex. No process releases the locks of others,
-so one request that deletes the keys of several leases is a mistake. Nothing tells any other mistake from a release.
+so one request that deletes the keys of several leases is a mistake. Nothing tells any other mistake from a release,
+and nothing shows that a lock was not released in writes that are lost.
 A key that has a lease only now also has an OTHER_HOLDER: a running cluster keeps it.
 """
 
@@ -74,14 +75,12 @@ def judge_lease(
     ttl_s: int | None,
     age_s: float,
     is_deleted_by_mistake: bool = False,
-    is_live: bool = True,
 ) -> LeaseVerdict:
     """Judge a key that had the holder `old` in a state that is `age_s` old.
 
     `present` is also None if the cluster cannot be read.
     `ttl_s` is the time that the old lease was granted for; None if that lease does not exist.
     `is_deleted_by_mistake`: the old lease lives, and one request has deleted the key with a key of another lease.
-    `is_live`: the cluster is known to have the old lease, so that the key has not simply gone with the cluster's data.
     """
     if present is not None:
         return LeaseVerdict.SAME_HOLDER if present == old else LeaseVerdict.OTHER_HOLDER
@@ -91,7 +90,7 @@ def judge_lease(
         return LeaseVerdict.NOT_RELEASED
     if ttl_s <= age_s:
         return LeaseVerdict.RUN_OUT
-    if is_live and old is not None and is_lock_of(key, old.lease):
+    if old is not None and is_lock_of(key, old.lease):
         return LeaseVerdict.RELEASED
     return LeaseVerdict.OUTLASTS
 

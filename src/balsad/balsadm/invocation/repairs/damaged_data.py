@@ -8,26 +8,25 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.journal import Journal
-from balsad.balsadm.base.next_command import balsadm, for_cluster
 from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
 from balsad.balsadm.history.wal_replay.log_entries import export_entries, operation_of, store_request, written_keys
 from balsad.balsadm.history.wal_replay.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.rebuild.planning.planner import SalvagedFile
 from balsad.balsadm.operations.rebuild.steps.operation import SALVAGED
 from balsad.balsadm.output.report import Detail, Indented, Item, Report, Table
 from balsad.balsadm.texts import Note
 from balsad.server.offline.wal_scan import scan_log
+from balsad.server.storage import schema
 from balsad.server.storage.datadir import DataDir
 
 UNAPPLIED: Final = "unapplied.jsonl"
 _SHOWN: Final = 20
 
 
-def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[str, bool]:
+def salvage_member(context: Context, host: HostWork, journal: Journal) -> SalvagedFile:
     """Copy and salvage a member's data, and print the report. Raises Problem.
-
-    Returns the db file, and whether no loss was found.
 
     A loss needs a confirmation at the terminal or `--accept-loss`: `--yes` was given before it was known.
     """
@@ -39,15 +38,21 @@ def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[
         reason = str(problem.facts["reason"]).replace(f"{copy}/", "")
         raise Problem("nothing-to-salvage", code=REFUSED, member=host.name, reason=reason) from problem
     _report(context, host.name, result)
+    may_lack_auth = schema.AUTH.decode() in result.loss.buckets
     if result.loss.unapplied:
         _report_unapplied(context, result.loss, DataDir(copy).wal, journal.path(UNAPPLIED))
+        may_lack_auth |= _enables_auth(result.loss, DataDir(copy).wal)
     Path(DataDir(copy).db).unlink(missing_ok=True)  # the original stays on the host
-    is_accepted = "accept-loss" in context.flags.flags and context.flags.on("accept-loss")
-    if result.loss and context.flags.on("yes") and not context.flags.on("dry-run") and not is_accepted:
-        again = balsadm("recover data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss")
-        command = for_cluster(again, context.session.selection())
-        raise Problem("salvage-loss", code=REFUSED, member=host.name, command=command)
-    return path, not result.loss
+    if result.loss:
+        context.salvaged_with_loss = host.name
+    return SalvagedFile(path, not result.loss, may_lack_auth)
+
+
+def _enables_auth(loss: Loss, wal_dir: str) -> bool:
+    """Whether an entry that could not be applied has enabled authentication."""
+    with scan_log(wal_dir) as log:
+        requests = filter(None, map(store_request, log.entries(loss.unapplied)))
+        return any(operation_of(request) == "auth_enable" for request in requests)
 
 
 def _report(context: Context, member: str, result: Salvaged) -> None:

@@ -31,11 +31,10 @@ from balsad.balsadm.invocation.repairs.damaged_data import salvage_member
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
-from balsad.balsadm.operations.rebuild.planning.planner import RebuildPlanner, SnapshotSource
+from balsad.balsadm.operations.rebuild.planning.planner import RebuildPlanner, SalvagedFile, SnapshotSource
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
 from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
-from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
 from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.cluster_survey import survey_members
@@ -115,21 +114,11 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
                 raise
     runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
-        leases = old_leases(context, cluster, source)
         snapshot = SnapshotSource(
-            source.path, source.description, in_snapshot, context.backups, source.stored_v2, leases
+            source.path, source.description, in_snapshot, context.backups, source.stored_v2, source.time_s
         )
         planner = _make_planner(launcher, action, cluster, journal, origin_of(context, source), snapshot)
         return _run(runner, planner)
-
-
-def old_leases(
-    context: Context, cluster: ClusterClient | None, source: OpenedSource, *, is_deferred: bool = False
-) -> OldLeases | None:
-    """The rule for the source's keys with leases; None if the operator wants all of them."""
-    if context.requested.get("restore-leases"):
-        return None
-    return OldLeases(context.output, cluster, source.time_s, is_deferred=is_deferred)
 
 
 def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:
@@ -156,6 +145,7 @@ def _make_planner(
         ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
         export="" if snapshot is None else _export_command(context, action, origin),
         is_diagnosed=launcher.survey is not None,
+        restores_leases=bool(context.requested.get("restore-leases")),
     )
     return RebuildPlanner(
         session=context.session,
@@ -180,7 +170,7 @@ class _Services:
     def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None:
         refuse_expired_certificates(self.context, members)
 
-    def salvage(self, host: HostWork) -> tuple[str, bool]:
+    def salvage(self, host: HostWork) -> SalvagedFile:
         return salvage_member(self.context, host, self.journal)
 
     def is_start_enough(self) -> bool:

@@ -130,19 +130,23 @@ def _describe_keys(loss: KeyLoss) -> Iterator[Item]:
     else:
         heading, own_text_id = "key-loss.proven", "key-loss.own"
     yield from _about(heading, sorted(loss.members))
-    leased = 0
+    leased = {}
     groups = {own_text_id: loss.own, "key-loss.conflicts": loss.conflicts, "key-loss.deleted": loss.deleted}
     for text_id, keys in groups.items():
         # `tally` covers only the keys without a lease; old journals lack it. The brief form counts the keys with leases
         # together, in one last line.
         count = keys.count if keys.tally is None else keys.tally.count
-        leased += keys.count - count
+        leased[text_id] = keys.count - count
         if count:
             yield Brief(Indented(Note(text_id, keys.tally.fields if keys.tally else _all_of(keys))))
         if keys.count:
             yield from map(Detail, list_keys(Note(text_id, _all_of(keys)), keys))
-    if leased:
-        yield Brief(Indented(Note("key-loss.leased", {"count": leased})))
+    returning, dropped = leased.pop("key-loss.deleted"), sum(leased.values())
+    if dropped:
+        text_id = "key-loss.leased-and-others" if returning else "key-loss.leased"
+        yield Brief(Indented(Note(text_id, {"count": dropped, "others": returning})))
+    elif returning:
+        yield Brief(Indented(Note("key-loss.leased-return", {"count": returning})))
 
 
 def _all_of(keys: KeyList) -> dict[str, object]:

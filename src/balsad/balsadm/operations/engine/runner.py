@@ -267,7 +267,8 @@ class Runner:
             self.confirm(self._remaining_steps(operation))
         except Problem as problem:
             self.output.show_failure([Note("recover.asks-again", {})])
-            raise problem.suggest(balsadm("recover abandon"), balsadm("recover resume", "--yes")) from None
+            accepting = ["--yes", "--accept-risk"] if self.output.has_risk else ["--yes"]
+            raise problem.suggest(balsadm("recover abandon"), balsadm("recover resume", *accepting)) from None
         resumption.refuse_overtaken(journal)
 
     def abandon(self, journal: Journal) -> list[Advice]:

@@ -44,6 +44,19 @@ class RebuildStep(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PossibleGap:
+    """The writes that a survivor may have missed. Its data then goes back in time, like that of a restore."""
+
+    since_s: float | None
+    """The latest time at which its data is known to have been current."""
+    is_present_served: bool = False
+    """Whether other members serve the present keys."""
+    may_lack_users: bool = False
+    """Whether it has no authentication, and there is a sign that the cluster had."""
+    restores_leases: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterPlan:
     # ---- 1. the layout
     hosts: tuple[MemberHost, ...]
@@ -86,6 +99,8 @@ class ClusterPlan:
     """Its name; empty if the source is a file."""
     is_survivor_named: bool = field(default=False, metadata={STORED_AS: "is_fixed"})
     """Whether the operator has named it with --from. Otherwise, FETCH chooses again once all members have stopped."""
+    possible_gap: PossibleGap | None = None
+    """None if it has every acknowledged write, and in the journals of earlier releases."""
     lacks_root: bool = False
     """Whether its data has authentication enabled, and balsadm's credentials do not have the role root."""
     uncommitted_entries: int | None = field(default=None, metadata={STORED_AS: "tail"})
@@ -108,6 +123,8 @@ class ClusterPlan:
     """Whether the source has keys of the v2 API that the new cluster does not get."""
     keeps_all_v2_keys: bool = field(default=False, metadata={STORED_AS: "keeps_v2"})
     """The opposite of `drops_v2_keys`. The journal of an earlier release may have neither: it is unknown."""
+    has_closed_election: bool = False
+    """Whether Patroni waits in the new data, until balsadm opens its election."""
 
     # ---- 4. the result
     reported_cluster_id: str = field(default="", metadata={STORED_AS: "new_cluster_id"})

@@ -49,6 +49,7 @@ class Reason(StrEnum):
     LEFT_OUT = "rebuild.route-left-out"
     SMALL = "rebuild.route-small"
     UNREAD = "rebuild.route-unread"
+    USERS = "rebuild.route-users"
     NO_ROOT = "rebuild.route-no-root"
     CANNOT_JOIN = "rebuild.route-cannot-join"
     LARGE = "rebuild.route-large"
@@ -84,6 +85,7 @@ def choose_route(
     LEFT_OUT      the survivor is no member of the new cluster                                   all
     SMALL         a survivor has below 8 MiB and one log segment, or a file below 1 GiB          all
     UNREAD        the source's db file is damaged, or could not be read                          all
+    USERS         the new cluster may get other users than the source has                        all
     NO_ROOT       adding members needs the role root, which the credentials lack                 all
     CANNOT_JOIN   another member could not join, or would not work then (`can_join_later`)       all
     LARGE         otherwise                                                                      the candidate
@@ -106,6 +108,8 @@ def choose_route(
         return Route(Reason.SMALL)
     if db is None:
         return Route(Reason.UNREAD)
+    if plan.possible_gap is not None and plan.possible_gap.may_lack_users:
+        return Route(Reason.USERS)
     if len(plan.members) > 1:
         if not db.has_root:
             return Route(Reason.NO_ROOT)
@@ -126,6 +130,8 @@ def route_of_survivor(session: ClusterSession, plan: ClusterPlan) -> tuple[Clust
         db = read_db(host, partial(_describe, session))
     if db is not None:
         plan = replace(plan, lacks_root=not db.has_root)
+        if db.has_auth and plan.possible_gap is not None:
+            plan = replace(plan, possible_gap=replace(plan.possible_gap, may_lack_users=False))
         if (series := db.series) is not None:
             on_all(plan.joining_hosts, lambda joining: require_can_open(reinspect(joining), series))
 
@@ -137,19 +143,12 @@ def route_of_survivor(session: ClusterSession, plan: ClusterPlan) -> tuple[Clust
     return replace(plan, first_member=route.first_member), route
 
 
-def route_of_file(
-    session: ClusterSession, plan: ClusterPlan, path: str, *, is_serving: bool, keeps_auth: bool = False
-) -> Route:
-    """Choose the route for a backup or a db file. Raises Problem.
-
-    `keeps_auth`: the new cluster gets other users than the file's, and `plan` knows them.
-    """
+def route_of_file(session: ClusterSession, plan: ClusterPlan, path: str, *, is_serving: bool) -> Route:
+    """Choose the route for a backup or a db file. Raises Problem."""
     is_small, db = os.path.getsize(path) < _RESTORE_FACTOR * TIMING.small_data_mib * 2**20, None
     if not is_small and not is_serving:  # reading it may ask for a password
         with suppress(OpsError), open_view(path) as view:  # the verification of the file names the fault
             db = _describe(session, view)
-    if db is not None and keeps_auth:
-        db = _Db(db.size_bytes, db.series, has_auth=True, has_root=not plan.lacks_root)
     candidate = min(plan.joining_hosts, key=lambda host: bool(host.ssh)).name  # preferably on this machine
     return choose_route(plan, candidate, db, is_small=lambda: is_small, is_serving=is_serving)
 

@@ -330,6 +330,8 @@ class Facts:
     backup_target: str = ""
     backup_findings: tuple[Finding, ...] = ()
     """What the backup target shows about continuous backup, verification and timelines."""
+    election_findings: tuple[Finding, ...] = ()
+    """About the elections of Patroni that balsadm has closed."""
     host_findings: tuple[Finding, ...] = ()
     """What would block a repair on the members' hosts."""
     diagnoses: tuple[MemberDiagnosis, ...] = ()

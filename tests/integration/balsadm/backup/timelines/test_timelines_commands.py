@@ -169,6 +169,20 @@ def test_a_stored_target_with_a_source_fault_is_refused(world: World) -> None:
     assert finding_ids(world.restore("latest")) == ["loss-backup-unusable"]
 
 
+def test_a_refusal_after_a_fallback_says_why_the_newer_backup_was_skipped(world: World) -> None:
+    world.unpack("source-fault")
+    damage(max(world.target.glob("changes/*/0*Z")), "delete")
+    newest = max(backup["name"] for backup in world.run("backup", "list").json["result"]["backups"])
+
+    refused = world.restore("latest")
+
+    assert (finding_ids(refused), refused.json["findings"][0]["facts"]["skipped_backups"]) == (
+        ["loss-segment"],
+        [newest],
+    )
+    assert f"{newest} cannot be used, because it failed verification" in refused.error
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("how", ["delete", "truncate", "flip"])
 def test_a_damaged_last_segment_is_refused_with_the_command_that_accepts_the_loss(world: World, how: str) -> None:

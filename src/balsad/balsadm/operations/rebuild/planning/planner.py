@@ -18,7 +18,7 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.base.finding import Finding
@@ -30,14 +30,16 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.opening.data_dir import data_dir_of
 from balsad.balsadm.history.opening.v2_keys import V2State
+from balsad.balsadm.history.writing.lease_rule import time_of_file
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.control_planes import advice_before_restore
 from balsad.balsadm.operations.engine.file_access import FileAccess
+from balsad.balsadm.operations.member_data.archives import NEW_DB
 from balsad.balsadm.operations.member_data.db_metadata import revision_of
-from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan, PossibleGap
 from balsad.balsadm.operations.rebuild.planning.layout import LayoutPlanner
 from balsad.balsadm.operations.rebuild.planning.old_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
@@ -45,8 +47,8 @@ from balsad.balsadm.operations.rebuild.planning.source_report import ChosenSurvi
 from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving, unasked_urls
 from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_forgotten_members
-from balsad.balsadm.operations.rebuild.root_access import has_root_role
 from balsad.balsadm.operations.rebuild.route import (
+    Reason,
     Route,
     choose_route,
     report_raised_version,
@@ -56,17 +58,19 @@ from balsad.balsadm.operations.rebuild.route import (
 from balsad.balsadm.operations.rebuild.sources.file import FileSource, SourceFile
 from balsad.balsadm.operations.rebuild.sources.interface import Workspace, refusing
 from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try
-from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
-from balsad.balsadm.operations.rebuild.sources.present_auth import auth_to_keep
+from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch, has_auth
 from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.operations.rebuild.sources.thorough_rebuild import SurvivorDamagedError
+from balsad.balsadm.operations.rebuild.sources.way_back import WayBack
 from balsad.balsadm.operations.rebuild.succession import revisions_on_hosts
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import SalvageData
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 
@@ -84,8 +88,16 @@ class SnapshotSource:
     """They may show that the cluster had authentication."""
     v2: V2State
     """The keys of the v2 API in a backup."""
-    leases: OldLeases | None = None
-    """None if all keys with leases are restored."""
+    time_s: float | None
+    """When its state was last known to be current."""
+
+
+class SalvagedFile(NamedTuple):
+    path: str
+    is_complete: bool
+    """Whether it lacks no write of the member."""
+    may_lack_auth: bool
+    """Whether the damage may have hit the switch of authentication."""
 
 
 def _lacks_v3_data(snapshot: SnapshotSource) -> bool:
@@ -98,8 +110,8 @@ class CommandServices(Protocol):
 
     def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None: ...
 
-    def salvage(self, host: HostWork) -> tuple[str, bool]:
-        """Fetch a member's data dir to COPY, and salvage it. Returns the db file, and whether it lacks no write."""
+    def salvage(self, host: HostWork) -> SalvagedFile:
+        """Fetch a member's data dir to COPY, and salvage it."""
 
     def is_start_enough(self) -> bool:
         """Survey the cluster, and return whether starting its stopped members would restore the quorum."""
@@ -131,6 +143,7 @@ class RebuildPlanner:
             self.session, self.output, self.cluster, self.journal, self.request, self._finder, listed
         )
         self._work = Workspace(self.cluster, self.journal)
+        self._report = SourceReport(self.session, self.output, self.request)
         self._first_plan: ClusterPlan | None = None
 
     @cached_property
@@ -145,16 +158,28 @@ class RebuildPlanner:
         Making the new data can take minutes, so the second call keeps it, and only checks the members and hosts again.
         """
         if self._first_plan is not None:
-            if self.snapshot is not None and self.snapshot.leases is not None:
-                self.snapshot.leases.require_same_holders()
+            if self.snapshot is not None and self._work.applied is not None:
+                self._work.applied.kept.require_same(self.cluster)
             return self._layout.check_again(self._first_plan, self.found)
         plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
+        self._report_rules(plan)
         self._first_plan = self._layout.complete(plan, self.found)
         if plan.was_corrupt:
             self.output.report(Finding(id="source-corrupt", remedy="", is_risk=True))
         if self.snapshot is not None:
             self.output.add_cost(*advice_before_restore(self._first_plan.control_planes))
         return self._first_plan
+
+    def _report_rules(self, plan: ClusterPlan) -> None:
+        """Add to the plan what the rules for going back in time have changed, and record what they rely on."""
+        if (applied := self._work.applied) is not None:
+            self.output.add_cost(*applied.cost)
+            if applied.leased_count:
+                self.output.result["leased"] = applied.leased_count
+            if not plan.survivor or (plan.possible_gap and plan.possible_gap.is_present_served):
+                applied.kept.save(self.journal)
+        if plan.lacks_root:
+            self.output.find("root-lacking", severity="info")
 
     def _from_source(self) -> ClusterPlan:
         if self.snapshot is not None:
@@ -185,7 +210,7 @@ class RebuildPlanner:
         source, route, chosen = self._first_intact(plan, logs, chosen_log)
         if not from_name:
             self._check_automatic_choice(chosen.log, plan, old_cluster)
-        report = SourceReport(self.session, self.output, self.request)
+        report = self._report
         report.describe(chosen)
         self.output.add_plan(route.explanation)
         if report.may_advise_start(plan, chosen) and self.services.is_start_enough():
@@ -195,8 +220,6 @@ class RebuildPlanner:
         with refusing():
             plan = source.make_data()
         report_raised_version(self.output, plan)
-        if plan.lacks_root:
-            self.output.find("root-lacking", severity="info")
         return plan
 
     def _first_intact(
@@ -211,6 +234,7 @@ class RebuildPlanner:
         damage: dict[str, str] = {}
         for log in [best] if is_named else equals:
             trial = replace(plan, survivor=log.name, is_survivor_named=is_named, old_cluster_id=f"{log.cluster_id:x}")
+            trial = replace(trial, possible_gap=self._possible_gap(log, logs))
             trial, route = route_of_survivor(self.session, trial)
             try:
                 source = next(kind for kind in kinds_to_try(trial, self._work) if kind.prepare(log))
@@ -219,6 +243,34 @@ class RebuildPlanner:
             else:
                 return source, route, ChosenSurvivor(log, logs, damage)
         raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
+
+    def _possible_gap(self, source: DataPosition, logs: Sequence[DataPosition]) -> PossibleGap | None:
+        """Describe the acknowledged writes that a survivor may lack; None if it has all."""
+        kept, is_present_served = KeptLog(source), False
+        ahead = [log for log in logs if kept.lacks(log) is not None]
+        if self.request.action.needs_outage:
+            is_behind_backups = self._report.is_behind_backups(source)
+        else:
+            serving = self._serving_members()
+            if source.name in serving:  # it gets the writes of the others until all stop
+                ahead = [log for log in ahead if not (log.name in serving and may_share_history(source, log))]
+                if not ahead:
+                    return None
+            is_present_served = bool(serving) and source.name not in serving
+            is_behind_backups = not serving and self._report.is_behind_backups(source)
+        if kept.is_complete(logs) and not (ahead or is_present_served or is_behind_backups):
+            return None
+        return PossibleGap(
+            since_s=time_of_file(source.written) if source.written else None,
+            is_present_served=is_present_served,
+            may_lack_users=bool(ahead or is_present_served or is_behind_backups or self.session.connection.user),
+            restores_leases=self.request.restores_leases,
+        )
+
+    def _serving_members(self) -> set[str]:
+        if not self.cluster.serving(self.cluster.client.endpoints):
+            return set()
+        return {member.name for member in self.cluster.probe_if_up() if member.health.is_serving}
 
     def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, old_cluster: Membership) -> None:
         """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
@@ -247,9 +299,23 @@ class RebuildPlanner:
         host = plan.host_of(from_name or names[0])
         # A later step detects new writes by a changed fingerprint. Taken after the copy, it could hide one.
         files = fingerprint(host)
-        path, is_complete = self.services.salvage(HostWork(host, plan.stamp))
-        source = SourceFile(path, host.name, is_from_member=True, is_partial=not is_complete, salvaged_from=files)
+        salvaged = self.services.salvage(HostWork(host, plan.stamp))
+        way_back = None
+        if not salvaged.is_complete or len(self.found.membership.members) > 1:
+            (log,) = read_positions([host])
+            way_back = WayBack(
+                time_s=time_of_file(log.written) if log.written else None,
+                users=UserSearch(plan.hosts, BackupSettings(self.session, {}), is_from_member=True),
+                restores_leases=self.request.restores_leases,
+            )
+        is_partial = not salvaged.is_complete
+        source = SourceFile(
+            salvaged.path, host.name, way_back, is_from_member=True, is_partial=is_partial, salvaged_from=files
+        )
         plan = self._make_data(plan, source, choose_route(plan, plan.members[0], None, is_small=lambda: False))
+        may_have_had_auth = salvaged.may_lack_auth or (is_partial and bool(self.session.connection.user))
+        if may_have_had_auth and not has_auth(self.journal.path(NEW_DB)):
+            self.output.report(Finding(id="salvage-without-auth", about=host.name, remedy="", is_risk=True))
         shutil.rmtree(self.journal.path(COPY))  # `salvage` has fetched it, and `make_data` was its last reader
         return plan
 
@@ -263,23 +329,21 @@ class RebuildPlanner:
         if not is_serving:  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
-        if (auth := auth_to_keep(snapshot.path, self.cluster, plan.hosts, snapshot.backups)) is not None:
-            plan = replace(plan, lacks_root=not has_root_role(self.session, auth))
-            self.output.add_cost(Note("rebuild.keeps-auth", {}))
-        route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving, keeps_auth=auth is not None)
+        route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving)
         self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
         if _lacks_v3_data(snapshot):
             self.output.find("v2-only", about=snapshot.name)
-        file = SourceFile(snapshot.path, snapshot.name, leases=snapshot.leases, auth=auth, v2=snapshot.v2)
-        plan = self._make_data(plan, file, route)
-        if snapshot.leases is not None:
-            snapshot.leases.kept.save(self.journal)
+        way_back = WayBack(
+            time_s=snapshot.time_s,
+            cluster=self.cluster if is_serving else None,
+            users=UserSearch(plan.hosts, snapshot.backups),
+            restores_leases=self.request.restores_leases,
+        )
+        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, way_back, v2=snapshot.v2), route)
         if plan.drops_v2_keys:
             self.output.find(
                 "v2-stored-only" if snapshot.v2.saved else "v2-left", about=snapshot.name, path=snapshot.name
             )
-        if plan.lacks_root:
-            self.output.find("root-lacking", severity="info")
         return plan
 
     # ---- shared by several sources
@@ -301,8 +365,9 @@ class RebuildPlanner:
         self.services.refuse_expired_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, file: SourceFile, route: Route) -> ClusterPlan:
-        self.output.add_plan(route.explanation)
         source = FileSource(replace(plan, first_member=route.first_member, stages_first=True), self._work)
         with refusing():
             source.prepare(file)
-            return source.make_data()
+            plan = source.make_data()
+        self.output.add_plan((route if plan.first_member == route.first_member else Route(Reason.USERS)).explanation)
+        return plan

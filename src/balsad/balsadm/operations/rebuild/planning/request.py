@@ -29,6 +29,7 @@ class RebuildRequest:
     """The command that writes the source as a snapshot file; empty if the source is a member."""
     is_diagnosed: bool
     """Whether `balsadm recover` has chosen the action, and has already described the members."""
+    restores_leases: bool = False
 
     @property
     def members(self) -> Membership:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.protection.health import stored_revision
@@ -38,7 +39,7 @@ class ChosenSurvivor:
         return [log for log in self.all_logs if log.has_log and log.name not in self.damage]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class SourceReport:
     session: ClusterSession
     output: Reporter
@@ -54,16 +55,23 @@ class SourceReport:
         if self.request.action.needs_outage:
             self._mention_newer_backups(source.log)
 
+    @cached_property
+    def _saved_revision(self) -> int:
+        """The highest revision in the backups; 0 without any."""
+        if self.session.connection.cluster is None:  # the cluster file names the backup target
+            return 0
+        try:
+            return stored_revision(BackupSettings(self.session, {}), with_queue=True)
+        except Problem:  # `read_past` has already reported the unreadable target
+            return 0
+
+    def is_behind_backups(self, log: DataPosition) -> bool:
+        return log.has_known_revision and log.revision < self._saved_revision
+
     def _mention_newer_backups(self, log: DataPosition) -> None:
         """Warn if the backups have a higher revision than the survivor."""
-        has_cluster_file = self.session.connection.cluster is not None  # it names the backup target
-        if not has_cluster_file or not log.has_known_revision:
-            return
-        try:
-            saved = stored_revision(BackupSettings(self.session, {}), with_queue=True)
-        except Problem:  # `read_past` has already reported the unreadable target
-            return
-        if log.revision < saved:
+        if self.is_behind_backups(log):
+            saved = self._saved_revision
             remedy = RestoreCopy("latest", self.request.action.gone).line
             self.output.find("backups-have-more", about=log.name, remedy=remedy, revision=log.revision, saved=saved)
 

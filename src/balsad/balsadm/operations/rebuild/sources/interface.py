@@ -43,6 +43,7 @@ from balsad.balsadm.operations.member_data.archives import NEW_DB, write_archive
 from balsad.balsadm.operations.member_data.db_metadata import cluster_series, has_corrupt_alarm, storage_version
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.v2_data import KEPT_V2, V2Comparison, record_kept
+from balsad.balsadm.operations.rebuild.sources.way_back import Applied
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
@@ -66,6 +67,8 @@ class Workspace:
     """The comparison of the keys of the v2 API."""
     staged_patch: str = ""
     """The ID of the new db that the survivor's host has built for this process. One from an earlier run is not used."""
+    applied: Applied | None = None
+    """What the rules for going back in time have changed in the data that this process has made last."""
 
 
 class KeyCount(NamedTuple):

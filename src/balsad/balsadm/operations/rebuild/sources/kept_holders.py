@@ -5,11 +5,12 @@
     has gone with its lease, as when a client stops    a warning             a warning
 
 A cache with long leases changes all the time, and a refusal would never let its restore end. Any change of
-Patroni's `leader` or `sync` is refused.
+Patroni's deciding keys, such as `leader` and `sync`, is refused.
 
 The file HOLDERS, beside the journal, has the source's time, and for each key: its name in base64, its lease, its create
 revision, the lease's TTL, and whether the cluster had it with this holder at the time of the plan. `unchanged`, which
-may be absent, has Patroni's keys with their mod revisions.
+may be absent, has Patroni's keys with their mod revisions, and `unchanged_v2` those of the v2 API with their values in
+base64.
 
     {"time_s": 1798896771.5, "keys": [["L3BnL2xlYWRlcg==", 7587, 41, 30, true]], "unchanged": [["L3BnL3N5bmM=", 57]]}
 """
@@ -26,13 +27,15 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.journal import Journal, OutdatedError
-from balsad.balsadm.base.problem import os_errors_as
+from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.v2_api import V2Api, V2Error
 from balsad.balsadm.history.changes import PART_KEYS
 from balsad.balsadm.history.comparing.key_groups import name_keys
 from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
 from balsad.balsadm.history.kubernetes.objects import ROOT
 from balsad.balsadm.history.live import CALL_S, LiveState
+from balsad.balsadm.history.writing.elections import Api, Election, read_election
 from balsad.balsadm.history.writing.lease_check import LiveLeases
 from balsad.balsadm.history.writing.lease_rule import UNDATED_AGE_S, Holder, age_since, holder_of, judge_lease
 from balsad.client import Client
@@ -72,14 +75,20 @@ class KeptHolders:
     keys: Sequence[KeptKey]
     unchanged: Mapping[bytes, int] = field(default_factory=dict)
     """The keys that must still have these mod revisions; 0 for an absent one."""
+    unchanged_v2: Mapping[bytes, bytes] = field(default_factory=dict)
+    """The keys of the v2 API that must still have these values; empty for an absent one."""
 
     def save(self, journal: Journal) -> None:
         """Raises Problem."""
-        if self.keys or self.unchanged:
+        if self.keys or self.unchanged or self.unchanged_v2:
             rows = [[b64encode(key.key).decode(), *key.holder, key.ttl_s, key.is_held] for key in self.keys]
             stored: dict[str, object] = {"time_s": self.time_s, "keys": rows}
             if self.unchanged:
                 stored["unchanged"] = [[b64encode(key).decode(), at] for key, at in self.unchanged.items()]
+            if self.unchanged_v2:
+                stored["unchanged_v2"] = [
+                    [b64encode(part).decode() for part in row] for row in self.unchanged_v2.items()
+                ]
             with os_errors_as("system", path=journal.path(HOLDERS)):
                 replace_file(journal.path(HOLDERS), json.dumps(stored).encode())
 
@@ -89,7 +98,9 @@ class KeptHolders:
         try:
             stored = json.loads(Path(journal.path(HOLDERS)).read_bytes())
             keys = [KeptKey(b64decode(key), Holder(lease, at), *rest) for key, lease, at, *rest in stored["keys"]]
-            return cls(stored["time_s"], keys, {b64decode(key): at for key, at in stored.get("unchanged", ())})
+            unchanged = {b64decode(key): at for key, at in stored.get("unchanged", ())}
+            unchanged_v2 = {b64decode(key): b64decode(value) for key, value in stored.get("unchanged_v2", ())}
+            return cls(stored["time_s"], keys, unchanged, unchanged_v2)
         except FileNotFoundError:
             return cls(None, ())
         except (OSError, ValueError, KeyError, TypeError):
@@ -101,7 +112,7 @@ class KeptHolders:
         It is also None if the cluster with `new_cluster_id` already responds in its place.
         """
         keys = [key for key in self.keys if may_be_lock(key.key)]
-        names = [*(key.key for key in keys), *self.unchanged]
+        names = [*(key.key for key in keys), *self.unchanged, *self.unchanged_v2]
 
         async def read(client: Client) -> HolderChanges | None:
             header = (await client.kv.get(names[0], count_only=True, timeout=CALL_S)).header
@@ -114,7 +125,34 @@ class KeptHolders:
             }
             return changes._replace(locks=sorted(rewritten.union(changes.locks)))
 
-        return ask_cluster(cluster, read) if names else HolderChanges([], [])
+        if not names:
+            return HolderChanges([], [])
+        serving = cluster.serving(cluster.client.endpoints)
+        if not serving or (changes := ask_member(cluster, serving[0], read)) is None:
+            return None
+        try:
+            return changes._replace(locks=[*changes.locks, *self._rewritten_v2(V2Api(cluster.session, serving[:1]))])
+        except V2Error:
+            return None
+
+    def _rewritten_v2(self, api: V2Api) -> list[bytes]:
+        """Patroni rewrites the v2 key `leader` to renew it, so only its value shows a change."""
+        scopes = {key.rpartition(b"/")[0] for key in self.unchanged_v2}
+        now = {key: stored.value for scope in scopes for key, stored in api.read(scope).items()}
+        return [key for key, value in self.unchanged_v2.items() if value != now.get(key, b"")]
+
+    def read_scopes(self, cluster: ClusterClient) -> list[Election]:
+        """Read the keys of the Patroni scopes that the plan keeps."""
+        return [
+            read_election(cluster, api, scope + b"/")
+            for api, keys in ((Api.V3, self.unchanged), (Api.V2, self.unchanged_v2))
+            for scope in sorted({key.rpartition(b"/")[0] for key in keys})
+        ]
+
+    def require_same(self, cluster: ClusterClient) -> None:
+        """Raises Problem if a lock has changed hands since the plan, for example during the confirmation prompt."""
+        if (changes := self.compare(cluster)) and changes.locks:
+            raise Problem("lock-changed-hands", code=REFUSED, keys=name_keys(changes.locks))
 
     def _changes(self, keys: Sequence[KeptKey], present: Mapping[bytes, Holder], live: Set[int]) -> HolderChanges:
         """Classify the changed keys by the table above. `present` are their holders now; `live` are existing leases."""
@@ -143,7 +181,7 @@ def require_kept_holders(
     changes = None if kept is None else kept.compare(cluster, new_cluster_id)
     if changes is None:
         # The comparison has failed. Patroni's keys were readable for the plan, and must not go unchecked.
-        if kept is not None and kept.unchanged and not may_be_stopped:
+        if kept is not None and (kept.unchanged or kept.unchanged_v2) and not may_be_stopped:
             raise OutdatedError("holders-unread")
         if not is_stopped and (kept is None or any(key.is_held for key in kept.keys)):
             output.note_once("leases.not-compared")
@@ -153,12 +191,10 @@ def require_kept_holders(
         output.note_once("finding.leases-return", count=len(changes.others), keys=name_keys(changes.others))
 
 
-def ask_cluster(cluster: ClusterClient, read: Callable[[Client], Coroutine[Any, Any, T]]) -> T | None:
-    """Run `read` at one serving member; None if the cluster is down, or refuses this user."""
-    if not (serving := cluster.serving(cluster.client.endpoints)):
-        return None
+def ask_member(cluster: ClusterClient, endpoint: str, read: Callable[[Client], Coroutine[Any, Any, T]]) -> T | None:
+    """Run `read` at a serving member; None if it fails, or refuses this user."""
     try:
-        return cluster.at(serving[0], read)
+        return cluster.at(endpoint, read)
     except RequestError:
         return None
 

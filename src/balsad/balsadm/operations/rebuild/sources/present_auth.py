@@ -5,6 +5,9 @@
     is down                         the db file of the member that has applied most
     has lost the source's writes    the newest backup in which authentication was ever set up
 
+A member's own data may lack them too, if it is damaged or has missed writes. They then come from any other member or
+backup that has authentication enabled, and no fewer changes to its users.
+
 All functions raise Problem.
 """
 
@@ -27,7 +30,7 @@ from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.rebuild.sources.kept_holders import ask_cluster
+from balsad.balsadm.operations.rebuild.sources.kept_holders import ask_member
 from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
 from balsad.client import Client
 from balsad.errors import AuthFailedError, AuthNotEnabledError, RequestError
@@ -67,9 +70,14 @@ class StoredAuth:
         return self.get(schema.AUTH, schema.AUTH_ENABLED) == b"\1"
 
     @property
+    def auth_revision(self) -> int:
+        """It rises with each change of a user or a role, and when authentication is disabled."""
+        return int.from_bytes(self.get(schema.AUTH, schema.AUTH_REVISION) or b"")
+
+    @property
     def is_initial(self) -> bool:
         """Whether the cluster has never had a user or a role."""
-        return int.from_bytes(self.get(schema.AUTH, schema.AUTH_REVISION) or b"") <= _INITIAL_REVISION
+        return self.auth_revision <= _INITIAL_REVISION
 
     def write(self, db: str) -> None:
         """Replace the users, the roles and the switch of another db file with these."""
@@ -82,14 +90,29 @@ class StoredAuth:
             backend.commit()
 
 
+@dataclass(frozen=True, slots=True)
+class UserSearch:
+    """Where the present users are looked for, besides the running cluster."""
+
+    hosts: Sequence[MemberHost]
+    backups: BackupSettings
+    is_from_member: bool = False
+    """Whether the source is a member's own data."""
+
+
 def auth_to_keep(
-    source_db: str, cluster: ClusterClient | None, hosts: Sequence[MemberHost], backups: BackupSettings
+    source_db: str, cluster: ClusterClient | None, endpoints: Sequence[str], search: UserSearch
 ) -> StoredAuth | None:
-    """Return the users that replace the source's; None if it has authentication enabled, or the cluster has not."""
-    source = _read_file(source_db)
+    """Return the users that replace the source's; None if it has authentication enabled, or the cluster has not.
+
+    `endpoints` are those at which the cluster serves.
+    """
+    source, hosts, backups = _read_file(source_db), search.hosts, search.backups
     if source.is_enabled:
         return None
-    serving = None if cluster is None else ask_cluster(cluster, _read_switch)
+    serving = ask_member(cluster, endpoints[0], _read_switch) if cluster is not None and endpoints else None
+    if search.is_from_member and serving is None:
+        return _of_same_history(source, search)
     if cluster is not None and serving is not None:
         is_enabled, revision = serving
         if is_enabled:
@@ -103,6 +126,15 @@ def auth_to_keep(
     return _of_backups(backups, source.revision) if is_lost else None
 
 
+def _of_same_history(source: StoredAuth, search: UserSearch) -> StoredAuth | None:
+    """Find the users that a member's data has missed or lost."""
+    found = [auth for auth in (_of_hosts(search.hosts), _of_backups(search.backups, 0)) if auth is not None]
+    newest = max(found, key=lambda auth: (auth.auth_revision, auth.is_enabled), default=None)
+    if newest is None or not newest.is_enabled or newest.auth_revision < source.auth_revision:
+        return None
+    return newest
+
+
 async def _read_switch(client: Client) -> tuple[bool, int]:
     """Whether authentication is enabled, and otherwise the cluster's revision. It works without a login, and on 3.4."""
     try:
@@ -111,6 +143,10 @@ async def _read_switch(client: Client) -> tuple[bool, int]:
     except AuthNotEnabledError:
         return False, (await client.kv.get(b"\0", count_only=True, timeout=CALL_S)).header.revision
     return True, 0
+
+
+def has_auth(db: str) -> bool:
+    return _read_file(db).is_enabled
 
 
 def _read_file(db: str) -> StoredAuth:

@@ -1,6 +1,6 @@
 """Reads the keys of the running cluster that a restore keeps as they are, instead of setting them back.
 
-The *source* is the old data that is restored. old_leases.py writes two kinds of present keys into it:
+The *source* is the old data that is restored. way_back.py writes two kinds of present keys into it:
 
     keys of present holders   a *holder* is the lease with which a client owns a key, such as a lock or a leader key
     Patroni's state           the keys that decide which PostgreSQL node is promoted (history/writing/patroni.py)
@@ -19,6 +19,7 @@ from itertools import islice
 from balsad.balsadm.history.changes import PART_KEYS
 from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.writing import patroni
+from balsad.balsadm.history.writing.elections import read_scope
 from balsad.balsadm.history.writing.key_writer import CONCURRENT_WRITES, finish_all
 from balsad.balsadm.operations.rebuild.sources.kept_holders import may_be_lock
 from balsad.client import Client
@@ -34,10 +35,8 @@ class PresentKeys:
     """By lease ID: the TTL with which each unexpired lease was granted."""
     attached: dict[int, list[bytes]] = field(default_factory=dict)
     """By lease ID: the keys of those leases, without Kubernetes' events and the records of its API servers."""
-    scopes: set[bytes] = field(default_factory=set)
-    """The key prefix of each Patroni cluster, such as /service/pg/, that the source or the running cluster has."""
     patroni_keys: dict[bytes, KeyValue] = field(default_factory=dict)
-    """The keys in those scopes that have one of `patroni.NAMES`. One whose lease is not kept has no value here."""
+    """Patroni's keys, in each scope that the source or the cluster has. One that has just expired has version 0."""
     held: dict[bytes, KeyValue] = field(default_factory=dict)
     """The keys of the leases that the restored cluster keeps, with their values."""
 
@@ -52,19 +51,19 @@ async def read_present_keys(client: Client, new_holders: Set[int], old_scopes: S
     # 1. Find the Patroni clusters by their keys with leases, and read their state.
     with suppress(PermissionDeniedError):  # a user who may not list leases may still ask for each
         await _read_leases(client, present, [lease.ID for lease in (await client.lease.list(timeout=CALL_S)).leases])
-    leased = await _load(client, (key for keys in present.attached.values() for key in keys if patroni.may_belong(key)))
-    present.scopes = patroni.find_scopes({key: kv.value for key, kv in leased.items()}) | old_scopes
-    present.patroni_keys = await _load(client, (scope + name for scope in present.scopes for name in patroni.NAMES))
+    leased = await _load(client, (key for keys in present.attached.values() for key in keys if patroni.scope_of(key)))
+    for scope in patroni.find_scopes({key: kv.value for key, kv in leased.items()}) | old_scopes:
+        present.patroni_keys |= await read_scope(await LiveState.at(client, scope), scope)
 
-    # 2. Keep the leases of the new holders, and those of Patroni's keys that have a value. Read their keys.
-    kept_leases = {*new_holders, *(kv.lease for kv in present.patroni_keys.values() if kv.lease and kv.value)}
+    # 2. Keep the leases of the new holders, and those of Patroni's keys. Read their keys.
+    kept_leases = {*new_holders, *(kv.lease for kv in present.patroni_keys.values() if kv.lease)}
     await _read_leases(client, present, kept_leases - present.ttls.keys())
     held = await _load(client, (key for lease in kept_leases for key in present.attached.get(lease, ())))
     # A lease may have expired, or a key may have got another lease, between these requests.
     present.held = {key: kv for key, kv in held.items() if kv.lease in kept_leases and kv.lease in present.ttls}
     # 3. Drop the value of a Patroni key whose lease is not kept. Its revision remains, to detect a later change.
     for key, kv in list(present.patroni_keys.items()):
-        if kv.lease and key not in present.held:  # it has expired meanwhile, or is an empty leader key
+        if kv.lease and key not in present.held:  # it has expired meanwhile
             present.patroni_keys[key] = KeyValue(key=key, mod_revision=kv.mod_revision)
     return present
 

@@ -46,14 +46,17 @@ from balsad.balsadm.operations.member_data.db_metadata import cluster_series
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.interface import (
     KeyCount,
+    Workspace,
     quota_of,
     refusing,
     with_source_described,
     write_new_data,
 )
+from balsad.balsadm.operations.rebuild.sources.leased_rows import DbFile, rows_in_index
 from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
 from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, supports_v2
+from balsad.balsadm.operations.rebuild.sources.way_back import Applied, WayBack, apply_rules
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.local_positions import DbState, read_db_state, read_local_log
@@ -61,6 +64,7 @@ from balsad.balsadm.survey.member_files.positions import fetch_recent_log, read_
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb, read_db
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_on_host
 from balsad.server.env.real import real_env
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import schema
@@ -92,7 +96,7 @@ class QuickRebuildSource(SurvivorSource):
     def prepare(self, found: DataPosition) -> bool:
         """Make the patch, which also verifies the member's data. Returns False if its files do not allow one."""
         with refusing():
-            patched = _try_patch(replace(self.plan, stages_first=True), self._journal.directory)
+            patched = _try_patch(replace(self.plan, stages_first=True), self._work, self.way_back)
         self.plan = patched or self.plan
         return patched is not None
 
@@ -101,7 +105,7 @@ class QuickRebuildSource(SurvivorSource):
         return self.plan
 
     def fetch(self) -> ClusterPlan | None:
-        patched = _try_patch(self.plan, self._journal.directory)
+        patched = _try_patch(self.plan, self._work, self.way_back)
         return patched if patched is not None and self._stage_patch(patched) else None
 
     def stage(self, hosts: Sequence[MemberHost]) -> None:
@@ -148,8 +152,9 @@ class QuickRebuildSource(SurvivorSource):
         return HostWork(self.host, self.plan.stamp).old_data_dir
 
 
-def _try_patch(plan: ClusterPlan, directory: str) -> ClusterPlan | None:
+def _try_patch(plan: ClusterPlan, work: Workspace, way_back: WayBack | None) -> ClusterPlan | None:
     """Write the new data to the journal's directory, and return the updated plan; None if the files do not allow it."""
+    directory = work.journal.directory
     copy = os.path.join(directory, COPY)
     shutil.rmtree(copy, ignore_errors=True)
     try:
@@ -158,20 +163,26 @@ def _try_patch(plan: ClusterPlan, directory: str) -> ClusterPlan | None:
             tempfile.TemporaryFile(dir=scratch) as puts_file,
             ThreadPoolExecutor(2) as pool,
         ):
-            return _make_patch(plan, directory, scratch, pool, LoggedPuts(puts_file))
+            return _make_patch(plan, work, way_back, scratch, pool, LoggedPuts(puts_file))
     except (NotIntactError, OpsError, UnreadableDb, HostFailed):
         shutil.rmtree(copy, ignore_errors=True)
         return None
 
 
 def _make_patch(
-    plan: ClusterPlan, directory: str, scratch: str, pool: ThreadPoolExecutor, puts: LoggedPuts
+    plan: ClusterPlan,
+    work: Workspace,
+    way_back: WayBack | None,
+    scratch: str,
+    pool: ThreadPoolExecutor,
+    puts: LoggedPuts,
 ) -> ClusterPlan:
     """Apply the survivor's log to its db, and write the changed pages as the patch. Returns the updated plan.
 
     Meanwhile, `pool` reads the v2 keys and collects the log's puts in `puts`, against which the db's values are
     checked. Raises NotIntactError if the files are damaged or change.
     """
+    directory = work.journal.directory
     host, copy = plan.host_of(plan.survivor), os.path.join(directory, COPY)
     found = read_db(host, lambda view: _describe_db(view, quota_of(plan)))
     if found is None:
@@ -181,18 +192,37 @@ def _make_patch(
     logged = pool.submit(copy_context().run, _read_puts, host, puts)
     position = _fetch_log(host, found.state, copy)
 
-    with readable_db(host, scratch) as db, applied_log(db, DataDir(copy).wal, scratch, logged.result) as applied:
+    rows: list[bytes] = []
+
+    def find_rows(store: Store) -> None:
+        if way_back is not None:
+            rows.extend(rows_in_index(store))
+
+    with (
+        readable_db(host, scratch) as db,
+        applied_log(db, DataDir(copy).wal, scratch, logged.result, find_rows) as applied,
+    ):
         plan = with_source_described(plan, applied.disk.path, applied.disk)
         patched = PatchedDb(applied.disk, found.head)
         v2_keys, drops_v2_keys = v2.result()
-        plan = write_new_data(plan, applied.disk.path, directory, v2_keys, drops_v2_keys, position.index, patched)
+        rules = Applied(v2=v2_keys)
+        if way_back is not None:  # The route has ruled out that it lacks users.
+            way_back = replace(way_back, users=None, has_v2_api=supports_v2(found.series or ""))
+            rules = apply_rules(way_back, DbFile(applied.disk.path, applied.disk, rows), v2_keys)
+        work.applied, plan = rules, replace(plan, has_closed_election=rules.has_closed_election)
+        plan = write_new_data(
+            plan, applied.disk.path, directory, rules.v2, drops_v2_keys, position.index, patched, rules.added
+        )
         # After two commits of a running member, the pages that were read may mix two states.
         if read_db(host, _read_head) != found.head or applied.last_index != position.index:
             raise NotIntactError("the files have changed")
     if plan.origin is not None:  # the backup target will record where the source ended
         plan = replace(plan, origin=replace(plan.origin, revision=plan.mark.revision))
     return replace(
-        plan, patched_key_count=applied.key_count, uncommitted_entries=applied.uncommitted, applied_log=position.end
+        plan,
+        patched_key_count=applied.key_count + rules.key_count_change,
+        uncommitted_entries=applied.uncommitted,
+        applied_log=position.end,
     )
 
 

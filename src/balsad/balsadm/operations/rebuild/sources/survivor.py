@@ -12,12 +12,15 @@ import os
 from abc import abstractmethod
 from collections.abc import Sequence
 
+from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource
+from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, choose_survivor
 from balsad.balsadm.operations.rebuild.sources.v2_data import read_kept
+from balsad.balsadm.operations.rebuild.sources.way_back import WayBack
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled, may_share_history
 from balsad.balsadm.survey.member_files.positions import read_positions
@@ -37,6 +40,20 @@ class SurvivorSource(RebuildSource[DataPosition]):
     @property
     def host(self) -> MemberHost:
         return self.plan.host_of(self.plan.survivor)
+
+    @property
+    def way_back(self) -> WayBack | None:
+        """None if the member's data has every acknowledged write."""
+        if (gap := self.plan.possible_gap) is None:
+            return None
+        cluster = self._work.cluster
+        users = UserSearch(self.plan.hosts, BackupSettings(cluster.session, {}), is_from_member=True)
+        return WayBack(
+            time_s=gap.since_s,
+            cluster=cluster if gap.is_present_served else None,
+            users=users if gap.may_lack_users else None,
+            restores_leases=gap.restores_leases,
+        )
 
     # ---- what the two kinds do differently
 

@@ -127,8 +127,8 @@ class ThoroughRebuildSource(SurvivorSource):
         db = self._journal.path(SNAPSHOT)
         if not os.path.exists(db):
             return self.plan  # its files are changing, so the steps copy them once it has stopped
-        file = SourceFile(db, self.plan.survivor, is_from_member=True, may_exceed_quota=True)
-        return make_from_file(self.plan, file, self._journal.directory)
+        file = SourceFile(db, self.plan.survivor, self.way_back, is_from_member=True, may_exceed_quota=True)
+        return make_from_file(self.plan, file, self._work)
 
     # ---- reading the copy
 

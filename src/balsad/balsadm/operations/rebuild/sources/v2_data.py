@@ -37,6 +37,8 @@ from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 KEPT_V2: Final = "v2.json"
 """Beside the journal: the v2 tree that the members' archives contain, if any."""
 _PREFIXES_MAX: Final = 5
+_last_read: Final[dict[tuple[str, str, str], tuple[str, V2State]]] = {}
+"""The planner and the data gate ask for the same files, whose search takes as long as the log is."""
 
 
 def supports_v2(version: str) -> bool:
@@ -87,23 +89,22 @@ def read_kept(directory: str) -> V2State:
     return V2State(path.read_bytes() if path.exists() else b"")
 
 
+def read_member_v2(host: MemberHost, fingerprint: str) -> V2State:
+    """Read a member's v2 store, once for each `fingerprint` of its files. Raises Problem, OSError."""
+    if not fingerprint:
+        return V2State()
+    place = (host.name, host.ssh, host.data_dir)
+    if _last_read.get(place, ("",))[0] != fingerprint:
+        _last_read[place] = (fingerprint, read_v2_on_host(host))
+    return _last_read[place][1]
+
+
 class V2Comparison:
     """Compares members' v2 keys with those that are kept. All methods raise Problem, OSError."""
 
-    def __init__(self) -> None:
-        self._states: dict[tuple[str, str], V2State] = {}
-
     def read(self, host: MemberHost, position: DataPosition) -> V2State:
-        """Read a member's v2 keys, once for each state of its files.
-
-        Files that are missing or in use yield none. The data gate asks again once their member has stopped.
-        """
-        if not position.has_files:
-            return V2State()
-        key = (host.name, position.fingerprint)
-        if key not in self._states:
-            self._states[key] = read_v2_on_host(host)
-        return self._states[key]
+        """Files that are missing or in use yield no keys. The data gate asks again once their member has stopped."""
+        return read_member_v2(host, position.fingerprint) if position.has_files else V2State()
 
     def losses(
         self,

@@ -35,6 +35,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.writing.elections import Election
 from balsad.balsadm.hosts.data_origin import RECORD_NAME
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -45,6 +46,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.data_gate import Displacement
+from balsad.balsadm.operations.engine.elections import catch_up, open_elections
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, StepState, facts_of
 from balsad.balsadm.operations.member_data.archives import NEW_DB, NEW_PATCH
@@ -54,7 +56,7 @@ from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.operations.rebuild.result.outcome import describe_outcome, serving_alone
 from balsad.balsadm.operations.rebuild.root_access import require_serving_without_login
 from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource, Workspace
-from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, require_kept_holders
+from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, KeptHolders, require_kept_holders
 from balsad.balsadm.operations.rebuild.sources.kinds import source_of
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import (
     SNAPSHOT,
@@ -88,6 +90,8 @@ class NewCluster(Operation[ClusterPlan]):
         """Whether an earlier run has started the new cluster."""
         self._was_stopping = RebuildStep.STOP in journal.begun
         """Whether an earlier run has begun to stop the old members."""
+        self._last_scopes: list[Election] = []
+        """The keys of Patroni that the plan keeps, as they were just before the stop."""
 
     @property
     def _source(self) -> RebuildSource[Any]:
@@ -199,10 +203,11 @@ class NewCluster(Operation[ClusterPlan]):
         return steps
 
     def outcome(self) -> Outcome:
-        """Describe the result, after waiting for the Kubernetes control planes that were restarted."""
+        """Describe the result, after waiting for the Kubernetes control planes that were restarted, and Patroni."""
         outcome = describe_outcome(self._source, self.journal, self.cluster, self.runtime.session.connection.label)
         not_ready = self.plan.control_planes.await_ready(self.runtime.output, self.plan.joining_hosts)
-        return replace(outcome, findings=(*outcome.findings, *not_ready))
+        closed = open_elections(self.cluster, self.runtime.output) if self.plan.has_closed_election else []
+        return replace(outcome, findings=(*outcome.findings, *not_ready, *closed))
 
     # ---- the steps
 
@@ -228,6 +233,8 @@ class NewCluster(Operation[ClusterPlan]):
     def _stop(self) -> None:
         """Announce the outage in the operation's lock, and stop all old members."""
         self._require_kept_holders()
+        if not self._was_stopping and (kept := KeptHolders.load(self.journal)) is not None:
+            self._last_scopes = kept.read_scopes(self.cluster)
         for host in self.plan.hosts:
             self.runtime.claim.restarting(host.name, outage=True)
         on_all([HostWork(host, self.plan.stamp) for host in self.plan.hosts], HostWork.stop)
@@ -235,6 +242,8 @@ class NewCluster(Operation[ClusterPlan]):
     def _place(self) -> None:
         """Move the old data aside, install the new data, and start the members."""
         plan, founding = self.plan, self._founding
+        if not plan.stages_first and self._work.applied is not None:  # the planner could not yet make the data
+            self.runtime.output.add_result(*self._work.applied.cost)
         # STAGE may not have run, may have skipped a host, or may have sent a db that FETCH has discarded.
         are_ready = on_all(founding, HostWork.is_ready_for_staging)  # not if an interrupted run has moved its data
         self._source.ensure_staged([work.host for work, is_ready in zip(founding, are_ready, strict=True) if is_ready])
@@ -275,6 +284,7 @@ class NewCluster(Operation[ClusterPlan]):
         if cluster.has_alarm("CORRUPT"):  # recorded first, because a resumed run would no longer see it
             self.journal.write(step, StepState.BEGUN, **facts_of(replace(self.plan, was_corrupt=True)))
         cluster.clear_alarm("CORRUPT")
+        catch_up(cluster, self._last_scopes)
         return members
 
     def _await_and_clean_up(self) -> ClusterPlan:
