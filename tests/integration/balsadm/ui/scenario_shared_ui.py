@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -65,7 +66,8 @@ def browse_without_denied_requests(browser: Browser, pages: Pages, root: Client,
 
     root.put("/last", "")
     wait_until(lambda: "/last" in log.read_text())
-    denied = [line for line in log.read_text().splitlines() if '"result":"OK"' not in line]
+    # Leaving a page cancels its requests.
+    denied = [line for line in log.read_text().splitlines() if not re.search('"(OK|Canceled|DeadlineExceeded)"', line)]
     assert not denied, denied
 
 
@@ -80,6 +82,7 @@ def return_to_the_editor_after_a_new_password(browser: Browser, pages: Pages, ro
 def close_without_authentication(browser: Browser, pages: Pages, root: Client) -> None:
     browser.open(pages.address + "keys?prefix=/app/")
     root.auth.disable()
+    browser.until(LOGIN_FORM)
     for user, password in (("anyone", "anything"), ("ann", "other")):
         browser.open(pages.address + "key?key=/secret/config")
         log_in(browser, user, password)

@@ -114,3 +114,16 @@ def test_ui_session_ends_when_the_password_changes(tmp_path: Path) -> None:
 
         assert 'class="login"' in site.request("/audit", cookie=cookie).text
     port.release()
+
+
+def test_ui_session_ends_when_authentication_is_disabled() -> None:
+    port = HeldPort()
+    address = f"http://127.0.0.1:{port.number}"
+    with Member(f"--listen-ui-urls={address}", users={"root": "secret"}) as member:
+        site = Pages(f"{address}/", "")
+        cookie = log_in(site, "root")
+
+        member.call(lambda client: client.auth.disable())
+
+        assert site.request("/keys", cookie=cookie).headers["x-session"] == "none"
+    port.release()

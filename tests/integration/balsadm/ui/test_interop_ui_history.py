@@ -169,8 +169,13 @@ def test_deletions_and_versions_from_before_a_restore_are_found(browser, tmp_pat
             assert [version["deleted"] for version in history("/app/1")["versions"]] == [True, False]
             browser.open(address + "key?key=/app/1&stored=1")
             wait_until(lambda: len(browser.texts(".versions li")) == 2 or browser.reload())
-            browser.open(address + "changes?show=deletions")
-            undo(browser, 1)
-            assert browser.text("h1") == "Done", browser.text("main")
+
+            def is_undone() -> bool:
+                """The UI drops a preview when it notices the cluster's new ID."""
+                browser.open(address + "changes?show=deletions")
+                undo(browser, 1)
+                return browser.text("h1") == "Done"
+
+            wait_until(is_undone, lambda: browser.text("main"))
         with Client(endpoints, timeout=TIMEOUT_S) as client:
             assert len(client.get_prefix("/app/")) == 3
