@@ -1,4 +1,7 @@
-"""Each mistake of `tests.kit.balsadm.mistakes` is made on the same three hosts, and bare `recover` must name it."""
+"""Each mistake of `tests.kit.balsadm.mistakes` is made on the same three hosts, and bare `recover` must name it.
+
+As NAME@STYLE, its settings are stored in that style, and `recover` must correct it.
+"""
 
 import re
 import shlex
@@ -7,9 +10,11 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from balsad.balsadm.hosts.model import config_file
 from tests.e2e.operator.scenario_first_use import BALSADM
 from tests.kit import judges
 from tests.kit.balsadm.mistakes import ADDRESSES, MISTAKES, PKI
+from tests.kit.certs.pki import key_pem
 from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.machine import Machine
 from tests.kit.waiting import wait_until
@@ -45,18 +50,40 @@ def prepare(host, key):
     host.run("sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf; systemctl daemon-reload")
 
 
-def install(host, setup):
+def store(host, settings, style):
+    """Write the settings as variables, as flags in the unit, or as YAML."""
+    unit = UNIT
+    if style == "variables":
+        variables = (f"ETCD_{name.upper().replace('-', '_')}={value}\n" for name, value in settings.items())
+        host.write("/etc/default/etcd", "".join(variables))
+    elif style == "flags":
+        flags = (f'"--{name}={value}"' if " " in value else f"--{name}={value}" for name, value in settings.items())
+        unit = (
+            UNIT.replace("EnvironmentFile=/etc/default/etcd\n", "").rstrip() + " \\\n  " + " \\\n  ".join(flags) + "\n"
+        )
+    else:
+        text = "name: unset\n"
+        for name, value in settings.items():
+            text = config_file.set_value(text, name, config_file.spell_value(name, value))
+        host.write("/etc/etcd/etcd.yml", text)
+        unit = UNIT.replace("EnvironmentFile=/etc/default/etcd\n", "").rstrip() + " --config-file /etc/etcd/etcd.yml\n"
+    host.write("/etc/systemd/system/etcd.service", unit)
+    host.run("systemctl daemon-reload")
+
+
+def install(host, setup, style):
     host.run("systemctl kill -s KILL etcd; systemctl stop etcd; systemctl reset-failed; iptables -w -F", check=False)
     host.run("rm -rf /var/lib/etcd /var/lib/operator /etc/default/etcd; install -d -o etcd -m 700 /var/lib/etcd")
     host.run("journalctl -q --rotate; rm -f /run/log/journal/*/*@*")
+    host.run("rm -f /etc/systemd/system/etcd.service* /etc/etcd/etcd.yml*; systemctl daemon-reload")
     if setup is None:
         return
     lines = [f"{address} {name}\n" for name, address in setup.names.items()]
     host.write("/etc/hosts", "".join(["127.0.0.1 localhost\n", *lines]))
     for path, text in setup.files.items():
         host.write(path, text)
-    variables = (f"ETCD_{name.upper().replace('-', '_')}={value}\n" for name, value in setup.settings.items())
-    host.write("/etc/default/etcd", "".join(variables))
+    host.write(f"{PKI}/ca.key", key_pem(setup.ca.key))
+    store(host, setup.settings, style)
     if setup.is_port_closed:
         host.run("iptables -w -A INPUT -p tcp --dport 2380 -j DROP")
 
@@ -71,10 +98,10 @@ def etcdctl(host, words):
     wait_until(lambda: host.finish(command).returncode == 0, f"etcdctl {words} succeeds")
 
 
-def make(mistake, hosts):
+def make(mistake, hosts, style):
     site = mistake.site()
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: install(hosts[name], site.get(name)), hosts))
+        list(pool.map(lambda name: install(hosts[name], site.get(name), style), hosts))
     start([hosts[name] for name in site][: mistake.founders])
     culprit = hosts[mistake.culprit]
     if mistake.founders < 3:
@@ -85,13 +112,33 @@ def make(mistake, hosts):
     elif not mistake.hosts:
         etcdctl(hosts["m1"], "get app/key")
     culprit.wait(f"journalctl -u etcd -o cat | grep -qE '{OUTCOMES}'")
+    return [hosts[name] for name in site]
+
+
+def run(host, command):
+    environment = "HOME=/var/lib/operator BALSAD_STATE_DIR=/var/lib/operator/state BALSAD_LANG=en"
+    line = f"{environment} BALSAD_TIMING=observe_s=0 {shlex.join(BALSADM)} {command} 2>&1 < /dev/null"
+    done = host.finish(line, 600)
+    print(f"{host.name}$ balsadm {command}  # exit code {done.returncode}\n{done.stdout}", flush=True)
+    return done
 
 
 def first_screen(host):
-    environment = "HOME=/var/lib/operator BALSAD_STATE_DIR=/var/lib/operator/state BALSAD_LANG=en"
-    done = host.finish(f"{environment} {shlex.join([*BALSADM, 'recover'])} 2>&1 < /dev/null", 300)
-    print(f"{host.name}$ balsadm recover  # exit code {done.returncode}\n{done.stdout}", flush=True)
-    return done.stdout
+    return run(host, "recover").stdout
+
+
+def is_corrected(host, members):
+    """Run `recover`, and agree to what it offers. Returns whether all members then serve as one cluster."""
+    command = "recover"
+    for _ in range(3):
+        done = run(host, f"{command} --yes")
+        offered = re.search(r"(?m)^ +balsadm (recover(?: --new-cluster| member .*)?)$", done.stdout)
+        if not done.returncode or not offered:
+            break
+        command = offered[1]
+    request = f"/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 {TLS}"
+    lists = {member.finish(f"{request} put probe 1 > /dev/null && {request} member list").stdout for member in members}
+    return not done.returncode and len(lists) == 1 and lists.pop().count(", started, ") == len(members)
 
 
 def names_cause(screen, mistake):
@@ -110,13 +157,18 @@ def main():
             prepare(host, directory / "key")
         for name in sys.argv[1].split("+"):
             print(f"--- {name}", flush=True)
+            name, _, style = name.partition("@")
             mistake = MISTAKES[name]
-            make(mistake, hosts)
+            members = make(mistake, hosts, style or "variables")
             # A server that was never added leaves no trace on the other hosts.
             places = [mistake.culprit] if mistake.cause == "not-added" or mistake.hosts else ["m1", mistake.culprit]
             if mistake.serves_alone:
                 places = ["m1"]
-            missed += [f"{name} on {at}" for at in places if not names_cause(first_screen(hosts[at]), mistake)]
+            if not style:
+                missed += [f"{name} on {at}" for at in places if not names_cause(first_screen(hosts[at]), mistake)]
+            elif not is_corrected(hosts[places[0]], members):
+                missed.append(f"{name} is not corrected")
+                print(f"NOT CORRECTED: {name}", flush=True)
     assert not missed, missed
 
 

@@ -210,3 +210,55 @@ MISTAKES = {
         lambda host, _: setattr(host, "added_url", "https://m3:2830"), "other-peer-url", "m3:2830", founders=2
     ),
 }
+
+
+def _others_client_address(host, _):
+    host.settings["listen-client-urls"] = "https://10.0.0.31:2379,https://127.0.0.1:2379"
+
+
+def _swapped_ports(host, _):
+    address = ADDRESSES[host.name]
+    host.settings["listen-peer-urls"] = f"https://{address}:2381"
+    host.settings["listen-client-urls"] = f"https://{address}:2378,https://127.0.0.1:2379"
+
+
+def _public_listeners(host, _):
+    for name in ("listen-peer-urls", "listen-client-urls"):
+        host.settings[name] = host.settings[name].replace(ADDRESSES[host.name], SPARE_ADDRESS)
+
+
+def _names_in_capitals(host, _):
+    host.settings["name"] = host.name.upper()
+
+
+def _plain_listener(host, _):
+    host.settings["listen-peer-urls"] = host.settings["listen-peer-urls"].replace("https", "http")
+
+
+def _default_token_and_loopback(host, _):
+    del host.settings["initial-cluster-token"]
+    host.settings["listen-peer-urls"] = "https://127.0.0.1:2380"
+
+
+MISTAKES |= {
+    "all_public_listeners": Mistake(_public_listeners, "address-missing", "has the address", EVERYWHERE),
+    "all_names_in_capitals": Mistake(_names_in_capitals, "first-start", "name on .* must be m", EVERYWHERE),
+    "all_plain_listeners": Mistake(_plain_listener, "peer-url-unserved", "LISTEN_PEER_URLS", EVERYWHERE),
+    "all_on_other_ports": Mistake(_swapped_ports, "peer-url-unserved", "LISTEN_PEER_URLS", EVERYWHERE),
+    "two_copied_addresses": Mistake(_others_client_address, "address-missing", "has the address", ("m2", "m3")),
+    "misspelled_name": Mistake(setting("name", "m33"), "first-start", "name on .* must be m3"),
+    "token_and_loopback": Mistake(_default_token_and_loopback, "peer-url-unserved", "LISTEN_PEER_URLS"),
+    "joiner_on_public_address": Mistake(_public_listeners, "address-missing", "has the address", founders=2),
+    "second_on_loopback": Mistake(
+        setting("listen-peer-urls", "https://127.0.0.1:2380"), "peer-url-unserved", "LISTEN_PEER_URLS", founders=1
+    ),
+    "joiner_lists_only_itself": Mistake(
+        setting("initial-cluster", cluster_of("m3")), "first-start", r"ETCD_INITIAL_CLUSTER\)", founders=2
+    ),
+}
+
+NEED_THE_OPERATOR = {
+    *("unknown_name", "neighbours_address", "no_names", "firewall", "all_firewalls"),
+    *("other_ca", "a_ca_for_each", "wrong_key", "misspelled_list", "added_with_wrong_port"),
+}
+"""balsadm edits no DNS and no firewall, and does not choose between two answers."""

@@ -8,11 +8,13 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.progress_record import Setback
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import (
     Bootstrap,
     DataState,
@@ -46,6 +48,9 @@ STATES = {
     "denied": (Health.STOPPED, HostEvidence(access=HostAccess.DENIED, host="host", command="ssh host true")),
     "moved": (Health.DOWN, replace(EXAMINED, data=DataState.PRESENT, addresses_after_move=("10.1.0.9",))),
 }
+CORRECTION = Correction(
+    host=MemberHost(name="m3", ssh="host"), settings=(("listen-peer-urls", "https://0.0.0.0:2380"),)
+)
 FIRST_SETTINGS = {"initial-cluster-state": "new", "initial-cluster": "m1=URL", "initial-cluster-token": "s3cret"}
 BOOTSTRAP = Bootstrap(
     values=FIRST_SETTINGS,
@@ -257,6 +262,7 @@ EXAMPLES = [
         "recover --from FILE",
     ),
     (replace(THREE, unpromoted=("m3",)), "unpromoted", "recover member m3"),
+    (replace(survey("up", "up", "stopped"), corrections=(CORRECTION,)), "wrong-settings", "recover"),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
     (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),

@@ -26,7 +26,7 @@ def commands() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
-            operations={"restart": "restart.restart:RollingRestart"},
+            operations={"restart": "restart.operation:RollingRestart"},
             result={**REPAIR, "diffs": [{"member": str, "diff": str}], "restarted": [str], "backup": str},
         ),
         Subcommand(

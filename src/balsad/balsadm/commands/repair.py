@@ -62,6 +62,7 @@ def commands() -> list[Command]:
             *lists("gone", "address", "members", "only"),
             text("from"),
             *repeated("open-election"),
+            switch("new-cluster"),
             *restore_point_flags(),
             *repeated("ca-key"),
             *change_flags(),

@@ -17,6 +17,7 @@ from balsad.balsadm.survey.table import (
     best_source,
     blockers,
     clones,
+    corrections,
     first_start,
     history_choice,
     members,
@@ -65,6 +66,12 @@ _REFUSED_ACCESS: Final = TableRule(
     "The members or their certificates are unknown, because ssh or sudo was refused",
     "Get access to the host",
 )
+_WRONG_SETTINGS: Final = TableRule(
+    corrections.wrong_settings,
+    (Id.WRONG_SETTINGS,),
+    "A name, a URL or a setting for the first start is wrong or not in effect, and its right value is known",
+    "Correct the files, and restart; `--new-cluster` if the cluster has never formed",
+)
 _OBSTACLES: Final = TableRule(
     blockers.host_obstacles,
     (Id.BLOCKED, Id.CERTIFICATES),
@@ -91,6 +98,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
     ),
     Stage.NO_MEMBERS: (
+        _WRONG_SETTINGS,
         _OBSTACLES,
         TableRule(
             unexamined.not_found,
@@ -101,6 +109,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         _REFUSED_ACCESS,
     ),
     Stage.FIRST_START: (
+        _WRONG_SETTINGS,
         _OBSTACLES,
         TableRule(
             first_start.unformed,
@@ -144,6 +153,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A host no longer has its member's address",
             "`--address MEMBER=ADDRESS`",
         ),
+        _WRONG_SETTINGS,
         TableRule(
             blockers.invalid_certificates,
             (Id.CERTIFICATES,),
@@ -271,6 +281,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             (Id.REMOVED,),
             "This machine's member, a pod, or a running server that cannot join is not listed",
             "`recover member`; `recover reset` if the only member is listed at a wrong peer URL",
+        ),
+        TableRule(
+            corrections.unadded_servers,
+            (Id.REMOVED,),
+            "This machine's server is set up for the cluster, and was never added",
+            "`recover member`",
         ),
         TableRule(
             waiting_members.retired_for_unknown_reason,

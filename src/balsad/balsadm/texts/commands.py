@@ -83,7 +83,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
     **dict.fromkeys(("renew-ca-first", "cert-is-ca"), (CertificateChange.of("certs renew", "--ca"),)),
     **dict.fromkeys(("rollback-when", "no-key"), (balsadm("history", "{quoted}"),)),
     **dict.fromkeys(("k8s-kind", "k8s-kind-near"), (balsadm("k8s ls"),)),
-    **dict.fromkeys(("only-member", "no-survivor"), (balsadm("recover"),)),
+    **dict.fromkeys(("only-member", "no-survivor", "zombie-member"), (balsadm("recover"),)),
     **dict.fromkeys(("quorum-would-be-lost", "salvage-which"), (balsadm("recover quorum"),)),
     "policy-outdated": (balsadm("protect"),),
     "policy-changed": (balsadm("protect"),),

@@ -53,7 +53,7 @@ def node_of(setup, site, forwarded=(), **fields):
 def nodes_of(mistake):
     """The others serve, and the member with the mistake has not joined."""
     site = mistake.site()
-    nodes = [node_of(setup, site, serves=not mistake.hosts) for setup in site.values()]
+    nodes = [node_of(setup, site, serves=not mistake.hosts, is_new=bool(mistake.hosts)) for setup in site.values()]
     if len(nodes) == 1:
         return [replace(nodes[0], peer_urls=nodes[0].server.peer_urls, is_new=True)]
     culprit = replace(nodes[-1], serves=False, is_new=True, is_listed=bool(site[mistake.culprit].added_url))

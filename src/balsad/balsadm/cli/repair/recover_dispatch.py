@@ -64,7 +64,8 @@ def _parse_answers(context: Context) -> Answers:
         if not name or not equals or destination == "ADDRESS":
             raise Problem("address-flag", code=USAGE, text=entry)
         addresses[name] = normalize_destination(destination)
-    return Answers(gone=frozenset(context.flags.texts("gone")), addresses=addresses, source=context.flag("from"))
+    gone, is_new = frozenset(context.flags.texts("gone")), context.flags.on("new-cluster")
+    return Answers(gone=gone, addresses=addresses, source=context.flag("from"), is_new=is_new)
 
 
 class _Terminal:

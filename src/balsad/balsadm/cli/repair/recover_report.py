@@ -38,6 +38,7 @@ from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, 
 from balsad.balsadm.texts import Note, Texts
 
 _WITHOUT_FINDING: Final = (
+    SituationId.WRONG_SETTINGS,
     SituationId.UNPROMOTED,
     SituationId.FORCED,
     SituationId.FILES_DELETED,

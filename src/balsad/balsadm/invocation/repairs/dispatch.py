@@ -37,6 +37,10 @@ def carry_out(launcher: Launcher, action: actions.Operate) -> None:
             from balsad.balsadm.invocation.repairs.restart import restart_members
 
             restart_members(launcher, [action.member], {"force-new-cluster": None})
+        case actions.CorrectSettings():
+            from balsad.balsadm.invocation.repairs.restart import correct_settings
+
+            correct_settings(launcher, action)
         case actions.AddOnHost():
             from balsad.balsadm.invocation.repairs.membership import add_member
 

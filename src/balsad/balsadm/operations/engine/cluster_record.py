@@ -7,16 +7,18 @@ created a new cluster, as a rebuild does.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.routes import member_urls
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.config.cluster_file import replace_values
+from balsad.balsadm.config.cluster_file import KnownCluster, replace_values, update_cluster
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.texts import Note, Texts
 from balsad.errors import RequestError
@@ -96,9 +98,19 @@ def update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, 
     if not changed:
         return
     try:
+        if any(url.startswith("https://") for url in moved.values()):
+            _save_tls_files(session.connection, config)
         replace_values(config.path, changed, config.name)
     except Problem as problem:
         # The repair must not be run again, and the exit code of `problem` would say that nothing was changed.
         changes = ", ".join(f"{old} -> {new}" for old, new in changed.items())
         cause = texts(f"problem.{problem.id}", **problem.facts)
         raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
+
+
+def _save_tls_files(connection: Connection, config: KnownCluster) -> None:
+    """Add the TLS files that this command was given and the cluster file lacks, without which it could not connect."""
+    given = {"cacert": connection.cacert, "cert": connection.cert, "key": connection.key}
+    missing = {name: os.path.abspath(path) for name, path in given.items() if path and not config.text(name)}
+    if missing and not connection.borrowed_from:
+        update_cluster(config.path, config.name, missing)

@@ -61,13 +61,15 @@ def _check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> F
     if intent.data_version:  # the installed etcd must not be too old for the new data
         require_can_open(member, intent.data_version)
     is_joining = any(joined.name == host.name for joined in intent.joined)
-    if change is not None:
+    if change is not None and not change.is_new:
         require_intact_files(member)  # a member whose files were deleted serves only until it stops
-    elif is_joining:
+    elif change is None and is_joining:
         supervisor_of(host).require_placeable_data(member)
         require_path_access(member)  # etcd's user must reach its directories, and read its config and TLS files
     # With the operation's edits, the settings must neither force a new cluster nor drop a listener that is in use. For
     # the members in `unforced`, the operation itself removes force-new-cluster.
     edits = UNFORCED if host.name in intent.unforced else {}
-    require_rejoins(member, change.settings if change else edits, endpoints, may_move=is_joining)
+    require_rejoins(
+        member, change.settings if change else edits, endpoints, may_move=is_joining or host.name in intent.relisted
+    )
     return check_same_series(member, intent.data_version, intent.former_version) if intent.is_new_cluster else None

@@ -39,6 +39,10 @@ class MemberChange:
     """The stamp of an earlier roll that changed these files. If it is set, their previous versions are restored."""
     settings: Mapping[str, str | None] = field(default_factory=dict)
     """What its process must have afterwards; None for a setting that it must not have."""
+    peer_urls: tuple[str, ...] = ()
+    """What the member list gets in place of `host.peer_urls` before the restart; empty if they stay."""
+    is_new: bool = False
+    """Whether it has yet to join, and so may run without any files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +56,8 @@ class Intent:
     joined: tuple[KnownMember, ...] = ()
     """Members that join, with their peer URLs."""
     restarted: tuple[MemberChange, ...] = ()
+    relisted: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """By name: the new peer URLs of restarted members, which keep their IDs."""
     installed: tuple[MemberHost, ...] = ()
     """Those of `hosts` that get a new unit and new settings."""
     unforced: tuple[str, ...] = ()

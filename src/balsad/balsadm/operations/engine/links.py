@@ -55,6 +55,10 @@ _CLOSED: Final = (Cause.PORT_BLOCKED, Cause.ADDRESS_FOREIGN)
 _DISTRUST: Final = (Cause.CERTIFICATE_ISSUER, Cause.CA_FILE)
 _PREVENT_JOINING: Final = (*_NAMES, *_CLOSED, *_DISTRUST, Cause.CERTIFICATE_USAGE, Cause.CLIENT_URL_COPIED)
 """The causes for which an operation is refused. The others are about settings that it rewrites or checks itself."""
+_OF_PEERS: Final = (
+    *(*_NAMES, *_CLOSED, *_DISTRUST, Cause.PEER_URL_UNSERVED),
+    *(Cause.CERTIFICATE_NAME, Cause.CERTIFICATE_USAGE, Cause.COMMON_NAME),
+)
 
 
 def refuse_broken_links(
@@ -77,6 +81,16 @@ def refuse_broken_links(
             command = balsadm("certs renew") if link.is_renewable else link.test
             raise problem.suggest(command) if command else problem
     _refuse_separated(nodes, joining, {(source, link.member) for link in links for source in link.sources})
+
+
+def require_peer_links(texts: Texts, hosts: Sequence[MemberHost], name: str) -> None:
+    """Require that no link to or from a serving member is broken. Its health shows only that to the leader."""
+    if len(hosts) < 2 or not all(map(_has_reachable_files, hosts)):
+        return
+    nodes = read_nodes(on_all(hosts, lambda host: _planned_node(host, serves=True)))
+    for link in follow_urls(nodes, texts, _OF_PEERS):
+        if link.member == name or name in link.sources or link.is_about_trust or link.cause is Cause.COMMON_NAME:
+            raise Problem("peer-url-broken", code=FAILED, member=link.member, reason=_describe(texts, link))
 
 
 def refuse_unresolved_names(texts: Texts, hosts: Sequence[MemberHost]) -> None:

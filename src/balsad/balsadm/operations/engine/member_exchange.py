@@ -44,6 +44,11 @@ def promote_learner(cluster: ClusterClient, member_id: int, name: str) -> None:
     cluster.until("promote", promote, member=name)
 
 
+def update_peer_urls(cluster: ClusterClient, member_id: int, peer_urls: Sequence[str]) -> None:
+    api = cluster.client.cluster
+    cluster.until("member update", lambda: cluster.run(api.update(member_id, peer_urls, timeout=cluster.timeout_s)))
+
+
 def find_at(cluster: ClusterClient, peer_urls: Sequence[str], except_id: int = 0) -> Member | None:
     """Return the member that is listed at one of these peer URLs. Raises RequestError."""
     for member in _members(cluster):

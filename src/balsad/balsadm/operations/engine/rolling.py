@@ -1,11 +1,12 @@
 """The rolling engine: restarts members one at a time, optionally with changed files, without losing the quorum.
 
     before the roll    every member is a healthy voter and no alarm is active; a backup is saved and restore-tested
-    before a member    the quorum gate; if the member is the leader, leadership is transferred
+    before a member    the quorum gate; if the member is the leader, leadership is transferred; a new peer URL is listed
     after a member     it serves a linearizable read, has the expected version, has applied what the leader had
-                       committed, has the leader's hash, accepts a write, and is reachable at a new client URL
+                       committed, has the leader's hash, accepts a write, and is reachable at a new client URL;
+                       with new peer settings, it has a link to and from every other member
     after the first    it keeps running for the observation period
-    on failure         the member's old files are restored, it is restarted, and the roll ends
+    on failure         the member's old files and peer URLs are restored, it is restarted, and the roll ends
 
 A timeout is a failure. A roll that a gate has stopped is closed in the journal, so that it does not block the repair
 that may now be needed. A roll that was killed or lost contact with a host stays open and can be resumed.
@@ -15,9 +16,10 @@ To use the engine, subclass `RollingOperation` and put `backup_step()` and `roll
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import ClassVar, Final, TypeVar
 
@@ -40,6 +42,8 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange
+from balsad.balsadm.operations.engine.links import require_peer_links
+from balsad.balsadm.operations.engine.member_exchange import find_at, update_peer_urls
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Step
 from balsad.balsadm.output.report import Indented
@@ -51,6 +55,8 @@ P = TypeVar("P")
 BACKUP: Final = "before.db"
 _RESTARTING: Final = "restarting"
 """The journal fact that names the member whose restart has begun."""
+_TOKEN: Final = re.compile(r"""(?i)(initial[-_]cluster[-_]token["']?[=: ]+["']?)[^\s"']+""")
+"""The value of this setting is never shown."""
 _VERIFIED: Final = "verified_backup"
 _CLAIM_MARGIN_S: Final = 300
 """Added to the time for a member's restart and its undo, during which the restart is claimed as planned."""
@@ -93,7 +99,7 @@ def announce(output: Reporter, members: Sequence[MemberStatus], changes: Sequenc
 def report_diffs(output: Reporter, changes: Sequence[MemberChange]) -> None:
     """Add the diff of each changed file to the plan and to the JSON result."""
     diffs = [
-        {"member": change.host.name, "diff": file.reverse_diff if change.reverses else file.diff}
+        {"member": change.host.name, "diff": _TOKEN.sub(r"\1...", file.reverse_diff if change.reverses else file.diff)}
         for change in changes
         for file in change.files
     ]
@@ -144,6 +150,11 @@ class RollingOperation(Operation[P]):
     def is_urgent(self) -> bool:
         """Whether it repairs the cluster, and so skips the observation period."""
         return bool(self.cures)
+
+    @property
+    def undoes_revival(self) -> bool:
+        """Whether balsadm has chosen the new settings. An operator's own stay, because more may be needed."""
+        return False
 
     def way_forward(self) -> list[Advice]:
         """Advise first to restart the member whose restart was interrupted, because it may be stopped."""
@@ -196,6 +207,8 @@ class RollingOperation(Operation[P]):
     def undo(self, change: MemberChange) -> None:
         """Restore a member's old files, restart it, and wait until it is healthy. Raises Problem."""
         self._reconfigure(change, undo=True)
+        if change.peer_urls:  # after the restart, because the update may need this member's vote
+            self._list_at(change, change.host.peer_urls)
         for file in change.files:
             require_content(machine_of(change.host), file, is_applied=bool(change.reverses))
         await_healthy(self.cluster, MemberChange(host=change.host, timeout_s=change.timeout_s))
@@ -245,11 +258,15 @@ class RollingOperation(Operation[P]):
             runtime.refuse_overtaken()
         self.journal.write(step_id, "begun", **{_RESTARTING: step_id})
         try:
+            if change.peer_urls:
+                self._list_at(change, change.peer_urls)
             self._reconfigure(change)
             old_revision = max((member.revision for member in members if member.name == name), default=0)
             await_healthy(self.cluster, change, old_revision)
             old_urls = [url for member in members if member.name == name for url in member.member.clientURLs]
             observation.require_usable(self.cluster, change.host, old_urls)
+            if any("peer" in name for name in change.settings):
+                self._require_links(name)
             if is_observed and runtime.observe_s and not self.is_urgent:
                 runtime.output.status("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
                 observation.observe(self.cluster, change, runtime.observe_s)
@@ -260,6 +277,19 @@ class RollingOperation(Operation[P]):
             self._recover_from(change)
             raise self.fail(problem) from None
         observation.await_dependents(self.cluster, change.host)  # before the next host's are stopped too
+
+    def _list_at(self, change: MemberChange, peer_urls: Sequence[str]) -> None:
+        """Give the member these URLs in the member list, unless it has them."""
+        cluster, urls = self.cluster, (*change.host.peer_urls, *change.peer_urls)
+        listed = cluster.until("members", lambda: find_at(cluster, urls))
+        if set(listed.peerURLs) != set(peer_urls):
+            update_peer_urls(cluster, listed.ID, peer_urls)
+
+    def _require_links(self, name: str) -> None:
+        """Require that a member and each other one accept each other's connections, at the URLs that are listed now."""
+        urls = {member.name: tuple(member.member.peerURLs) for member in self.cluster.probe()}
+        hosts = [replace(host, peer_urls=urls[host.name]) for host in self.runtime.baseline.hosts if host.name in urls]
+        require_peer_links(self.runtime.output.text, hosts, name)
 
     def _require_restartable(self, change: MemberChange, members: Sequence[MemberStatus]) -> None:
         """Check the member's files and program again, because the plan may be days old. A refusal ends the roll."""
@@ -275,13 +305,29 @@ class RollingOperation(Operation[P]):
             raise self.fail(problem) from None
 
     def _revive(self, changes: Sequence[MemberChange]) -> None:
+        """Restart the members together. Unless all serve, those with changed files get their old ones back."""
         for change in changes:
             self._reconfigure(change)
         try:
             for change in changes:
                 await_healthy(self.cluster, change)
         except Problem as problem:
+            if isinstance(problem, HostUnreachable):
+                raise
+            self._undo_revival(problem, changes)
             raise self.fail(problem) from None
+
+    def _undo_revival(self, problem: Problem, changes: Sequence[MemberChange]) -> None:
+        """Undo the changes of the revived members that do not serve. They are left stopped, as they were of no use."""
+        healthy = {member.name for member in self.cluster.probe_if_up() if member.is_healthy}
+        failed = [change for change in changes if change.files and change.host.name not in healthy]
+        if not failed or not self.undoes_revival:
+            return
+        self.explain_failure(problem, [change.host for change in failed])
+        for change in failed:
+            supervisor_of(change.host).stop()
+            supervisor_of(change.host).change_files(change.files, self.journal.stamp, undo=True)
+        self.runtime.output.add_note("roll.files-restored", members=", ".join(change.host.name for change in failed))
 
     def _recover_from(self, change: MemberChange) -> None:
         """Undo a failed member's change. Raises Problem if its host is unreachable, which leaves the roll open."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -114,6 +115,7 @@ def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: 
     if not baseline.members and not intent.is_new_cluster:
         return  # the cluster was down, and the operation changes no membership
     kept = [member for member in baseline.members if int(member.id, 16) not in intent.removed]
+    kept = [replace(member, peer_urls=intent.relisted.get(member.name, member.peer_urls)) for member in kept]
     expected, found = _describe([*kept, *intent.joined]), _describe(map(known_member, members))
     if found != expected:
         raise Problem("members-unexpected", expected=expected, found=found)

@@ -36,6 +36,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.gate import Disruption, probe_after_election, require_healthy
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
+from balsad.balsadm.operations.engine.member_exchange import update_peer_urls
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import BACKUP, announce, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -307,12 +308,7 @@ class MoveMember(MembershipChange[MovePlan]):
     def _update(self) -> None:
         """Write the new peer URLs to the member list, and the new addresses to the cluster file."""
         plan, cluster, host = self.plan, self.cluster, self.plan.change.host
-        cluster.until(
-            "member update",
-            lambda: cluster.run(
-                cluster.client.cluster.update(plan.member_id, plan.peer_urls, timeout=cluster.timeout_s)
-            ),
-        )
+        update_peer_urls(cluster, plan.member_id, plan.peer_urls)
         keys = {"ssh": plan.new_ssh} if plan.new_ssh else {}
         is_listed = self.is_listed_endpoint(host.client_urls)
         self.update_cluster_file(host.name, host.client_urls, plan.client_urls[:1] if is_listed else (), keys)

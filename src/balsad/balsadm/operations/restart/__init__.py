@@ -1,1 +1,1 @@
-"""`balsadm restart`: the simplest use of the rolling engine."""
+"""Takes members from their stored settings to the wanted ones, and restarts them."""

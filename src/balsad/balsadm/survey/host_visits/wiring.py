@@ -36,7 +36,9 @@ from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
 from balsad.balsadm.survey.links.nodes import Node, port_of, read_nodes, shares_network, tcp_urls
+from balsad.balsadm.survey.links.wanted import wanted_for_first_start, wanted_settings
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, Obstacle
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -79,7 +81,35 @@ def with_broken_links(
         if link.cause is Cause.CERTIFICATE_DATE and not by_name[link.member].is_new:
             continue  # `certs` has the rule for the dates, which include those of the CA
         facts = _with_link(facts, link, _remedy(link, by_name.get(link.member), facts, texts), by_name)
-    return facts
+    if facts.repair is not None or answered:
+        return facts
+    return replace(
+        facts, is_unformed=is_unformed, corrections=_corrections(facts, nodes, links, is_unformed=is_unformed)
+    )
+
+
+def _corrections(
+    facts: Facts, nodes: Sequence[Node], links: Sequence[BrokenLink], *, is_unformed: bool
+) -> tuple[Correction, ...]:
+    """Describe the members whose wanted settings are known, each under the name that it has afterwards."""
+    wanted = wanted_for_first_start(nodes) if is_unformed else wanted_settings(nodes, links)
+    if is_unformed and not any(wanted.values()) and not any(link.setting for link in links):
+        return ()  # `table/first_start.py` says what else keeps it from forming
+    corrections = []
+    for node in nodes:
+        if node.name not in wanted or node.host is None or node.stored is None:
+            continue
+        member, values = _member_of(facts, node), wanted[node.name]
+        has_files = member is not None and member.host.data is not DataState.MISSING
+        name = values.get("name", node.stored.name) if node.is_new else node.name
+        correction = Correction(
+            host=replace(node.host, name=name, peer_urls=node.peer_urls),
+            settings=tuple(values.items()),
+            is_new=node.is_new,
+            has_failed_start=node.is_new and not node.has_own_log and (has_files or node.is_running),
+        )
+        corrections.append(correction)
+    return tuple(corrections)
 
 
 def _with_reached_members(facts: Facts, nodes: Sequence[Node]) -> Facts:
@@ -137,9 +167,9 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
     # Prefer the stored settings, unless the process runs with others.
     stored = installation.next_start
     if stored is not None and not (evidence.is_running and installation.unapplied_settings()):
-        server = replace(stored, pid=server.pid)  # only those have the files in which they are set
+        server = stored = replace(stored, pid=server.pid)  # only those have the files in which they are set
     has_moved = bool(evidence.addresses_after_move) and not node.is_new
-    return replace(node, host=host, server=server, has_moved=has_moved)
+    return replace(node, host=host, server=server, stored=stored, has_moved=has_moved)
 
 
 def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
@@ -152,8 +182,14 @@ def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
             if names_a_member and not any(_is_server_of(other, installed, node) for other in facts.members):
                 related.append(installed)
         if len(related) == 1 and shares_network(host, server := _with_files(related[0].server, host)):
-            return replace(node, host=_host_of(server, host), server=server, is_running=related[0].is_running)
+            return _with_server(node, _host_of(server, host), server, is_running=related[0].is_running)
     return node
+
+
+def _with_server(node: Node, host: MemberHost, server: EtcdServer, *, is_running: bool) -> Node:
+    """`server` is from `_with_files`, and so is a process only if its stored settings differ or are unknown."""
+    stored = None if server.source == f"pid {server.pid}" else server
+    return replace(node, host=host, server=server, stored=stored, is_running=is_running)
 
 
 def _is_server_of(other: MemberFacts, found: InstalledMember, node: Node) -> bool:
@@ -197,11 +233,11 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
                 break
             listed = next((node for node in nodes if set(node.peer_urls).intersection(server.peer_urls)), None)
             if listed is not None and listed.host is None and not listed.serves:
-                local = replace(listed, host=host, server=server, is_running=installed.is_running)
+                local = _with_server(listed, host, server, is_running=installed.is_running)
                 return [local if node is listed else node for node in nodes]
             if listed is None:
                 local = Node(name=server.name, peer_urls=server.peer_urls, is_new=True, is_listed=False)
-                return [*nodes, replace(local, host=host, server=server, is_running=installed.is_running)]
+                return [*nodes, _with_server(local, host, server, is_running=installed.is_running)]
     return list(nodes)
 
 

@@ -102,10 +102,12 @@ def missing_addresses(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         return
     for setting in (LISTEN_PEER, LISTEN_CLIENT):
         if foreign_urls := [url for url in node.urls(setting) if is_foreign(hostname_of(url), node)]:
-            address = own_address(node, nodes) or "0.0.0.0"
-            right = dict.fromkeys(with_host(url, address) if url in foreign_urls else url for url in node.urls(setting))
+            address = own_address(node, nodes)
+            urls = (with_host(url, address or "0.0.0.0") if url in foreign_urls else url for url in node.urls(setting))
+            right = ",".join(dict.fromkeys(urls))
+            correction = {setting: right} if address else None  # of several addresses, the operator must choose
             yield node.broken(
-                Cause.ADDRESS_MISSING, setting, address=hostname_of(foreign_urls[0]), right=",".join(right)
+                Cause.ADDRESS_MISSING, setting, correction, address=hostname_of(foreign_urls[0]), right=right
             )
 
 
@@ -139,7 +141,10 @@ def unserved_peer_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
     is_list_wrong = is_consistent and urls[0] not in node.urls(ADVERTISE_PEER) and not node.is_new
     variant = "list" if is_list_wrong else ""
     facts = {"url": urls[0], "right": right, "member_id": node.id, "variant": variant}
-    yield node.broken(Cause.PEER_URL_UNSERVED, LISTEN_PEER, **facts)
+    # An operator who has listed a plain URL beside a listener with TLS may not want to give that up.
+    drops_tls = right.startswith("http:") and any(url.startswith("https:") for url in node.urls(LISTEN_PEER))
+    is_certain = not is_list_wrong and not drops_tls and own_address(node, nodes) is not None
+    yield node.broken(Cause.PEER_URL_UNSERVED, LISTEN_PEER, {LISTEN_PEER: right} if is_certain else None, **facts)
 
 
 def unserved_client_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -155,7 +160,17 @@ def unserved_client_urls(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLi
         if hostname_of(right[0]) != "0.0.0.0":
             # Keep its loopback listeners, unless the corrected URL already listens on all addresses.
             right += [url for url in listened if hostname_of(url) in ("127.0.0.1", "localhost", "::1")]
-        yield node.broken(Cause.CLIENT_URL_UNSERVED, LISTEN_CLIENT, url=urls[0], right=",".join(right))
+        is_certain = own_address(node, nodes) is not None and not _exposes_keys(node, right[0])
+        correction = {LISTEN_CLIENT: ",".join(right)} if is_certain else None
+        yield node.broken(Cause.CLIENT_URL_UNSERVED, LISTEN_CLIENT, correction, url=urls[0], right=",".join(right))
+
+
+def _exposes_keys(node: Node, url: str) -> bool:
+    """Whether a listener at this URL would admit clients without a certificate that none admits from outside now."""
+    if url.startswith("https:") and node.value("trusted-ca-file"):
+        return False
+    outside = [other for other in node.urls(LISTEN_CLIENT) if not is_loopback(hostname_of(other))]
+    return not any(urlsplit(other).scheme == urlsplit(url).scheme for other in outside)
 
 
 def _is_unserved(url: str, node: Node, setting: str, nodes: Sequence[Node]) -> bool:

@@ -107,7 +107,9 @@ def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[Broken
             yield node.broken(Cause.CA_FILE, ca_setting, other=peer.place, **facts)
         elif prefix and _lacks_ca_file(node) and _chain(peer, ca_setting):
             facts = {"variant": "unset", "ca_file": _path(peer, ca_setting)}
-            yield node.broken(Cause.CA_FILE, ca_setting, other=peer.place, **facts)
+            has_same_ca = _chain(node, "trusted-ca-file") == _chain(peer, ca_setting)
+            correction = {ca_setting: node.value("trusted-ca-file") or ""} if has_same_ca else None
+            yield node.broken(Cause.CA_FILE, ca_setting, correction, other=peer.place, **facts)
 
     # If no member has a CA file, only a log shows that the system's CAs are not enough.
     if prefix and _lacks_ca_file(node) and any(member.logs_unknown_ca for member in everyone):

@@ -40,7 +40,10 @@ def copied_settings(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
         foreign = [url for url in node.urls(LISTEN_PEER) if is_foreign(hostname_of(url), node)]
         is_copy = bool(foreign) or any(url in other.peer_urls for url in node.urls(ADVERTISE_PEER))
         if is_copy and node.value("name") == other.name:
-            yield node.broken(Cause.COPIED_SETTINGS, "name", other=other.name, url=urls[0])
+            names_by_url = {url: name for name, url in node.server.initial_peers} if node.server else {}
+            name = node.name if node.name != node.id else names_by_url.get(urls[0], other.name)
+            correction = {"name": name, ADVERTISE_PEER: ",".join(urls)} if name != other.name else None
+            yield node.broken(Cause.COPIED_SETTINGS, "name", correction, other=other.name, url=urls[0])
 
 
 def copied_client_url(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
@@ -59,7 +62,9 @@ def copied_client_url(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         )
         if is_at_other_listener and is_advertised_by_other:
             right = with_host(urls[0], own_host)
-            yield node.broken(Cause.CLIENT_URL_COPIED, ADVERTISE_CLIENT, other=other.name, right=right)
+            yield node.broken(
+                Cause.CLIENT_URL_COPIED, ADVERTISE_CLIENT, {ADVERTISE_CLIENT: right}, other=other.name, right=right
+            )
 
 
 def _on_other_hosts(node: Node, nodes: Sequence[Node]) -> list[Node]:
@@ -108,7 +113,7 @@ def wrong_peer_url(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]:
     has_odd_scheme = urlsplit(listed[0]).scheme in schemes and urlsplit(advertised[0]).scheme not in schemes
     is_list_right = has_odd_scheme or (is_in_own_list and is_listened and leads_to(listed[0], node, nodes))
     if is_list_right or not _is_formed(nodes):
-        yield node.broken(Cause.FIRST_START, ADVERTISE_PEER, right=right, variant="listed")
+        yield _first_start(node, ADVERTISE_PEER, right, variant="listed")
     else:
         yield node.broken(
             Cause.OTHER_PEER_URL, ADVERTISE_PEER, listed=right, name=node.value("name"), url=advertised[0]
@@ -131,22 +136,30 @@ def wrong_first_start(node: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink]
         return
     initial_names = [item.partition("=")[0] for item in initial.split(",")]
     if name not in initial_names and name in map(str.strip, initial_names):
-        yield node.broken(Cause.FIRST_START, "initial-cluster", variant="spaces")
+        trimmed = ",".join(item.strip() for item in initial.split(","))
+        yield node.broken(Cause.FIRST_START, "initial-cluster", {"initial-cluster": trimmed}, variant="spaces")
     own_entry = next((names_by_url[url] for url in node.peer_urls if url in names_by_url), name)
     if own_entry != name:
-        yield node.broken(Cause.FIRST_START, "name", right=own_entry, variant="name")
+        yield _first_start(node, "name", own_entry, variant="name")
 
     if _canonical(names_by_url, node) != _canonical((url for other in members for url in other.peer_urls), node):
         right = [f"{_name_in_list(other, url, names_by_url)}={url}" for other in members for url in other.peer_urls]
-        yield node.broken(Cause.FIRST_START, "initial-cluster", right=",".join(sorted(right)), variant="list")
+        yield _first_start(node, "initial-cluster", ",".join(sorted(right)), variant="list")
     # With the state `new`, it would derive another ID than the listed one. If another member's token yields the listed
     # ID, its own token is wrong. Otherwise it was added later, and needs the state `existing`.
     if _is_formed(nodes) and node.value("initial-cluster-state") == "new" and not _is_founder(node, node):
         if founder := next((other for other in nodes if _is_founder(node, other)), None):
             # The token is not shown.
-            yield node.broken(Cause.FIRST_START, "initial-cluster-token", value="", other=founder.name, variant="token")
+            token = {"initial-cluster-token": founder.value("initial-cluster-token") or ""}
+            yield node.broken(
+                Cause.FIRST_START, "initial-cluster-token", token, value="", other=founder.name, variant="token"
+            )
         else:
-            yield node.broken(Cause.FIRST_START, "initial-cluster-state", right="existing", variant="state")
+            yield _first_start(node, "initial-cluster-state", "existing", variant="state")
+
+
+def _first_start(node: Node, setting: str, right: str, variant: str) -> BrokenLink:
+    return node.broken(Cause.FIRST_START, setting, {setting: right}, right=right, variant=variant)
 
 
 def _uses_discovery(node: Node) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Final
@@ -52,6 +52,8 @@ class Node:
     """None unless it can be asked."""
     server: EtcdServer | None = None
     """Its settings, if they were found."""
+    stored: EtcdServer | None = None
+    """The settings of its next start. They are the same object as `server` unless its process runs with others."""
     view: NetworkView = field(default_factory=NetworkView)
     version: str = ""
     """The release of its program. It is read only if a setting's meaning depends on it, and is otherwise empty."""
@@ -117,10 +119,12 @@ class Node:
         """Whether both are known to be on one host."""
         return bool(self.view.identity) and self.view.identity == other.view.identity
 
-    def broken(self, cause: Cause, setting: str = "", **facts: object) -> BrokenLink:
+    def broken(
+        self, cause: Cause, setting: str = "", correction: Mapping[str, str] | None = None, /, **facts: object
+    ) -> BrokenLink:
         """Describe a fault in its own files."""
         fields = {"machine": self.place, "setting": setting, "value": self.value(setting) or "-", **facts}
-        return BrokenLink(cause=cause, member=self.name, setting=setting, facts=fields)
+        return BrokenLink(cause=cause, member=self.name, setting=setting, facts=fields, correction=correction or {})
 
 
 def as_address(host: str) -> str | None:
@@ -198,7 +202,7 @@ def read_nodes(nodes: Sequence[Node], *, connect_s: int = 2, connects_to_all: bo
         if node.is_in_container:
             names, ports = set(), {port for port in ports if as_address(port[0])}
         server = node.server
-        files = {server.path(name) for name in _FILES} - {""} if server else set()
+        files = {known.path(name) for known in (server, node.stored) if known for name in _FILES} - {""}
         try:
             pid = server.pid if server else ""
             machine = machine_of(node.host)

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
+    from balsad.balsadm.survey.readings.corrections import Correction
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -287,6 +288,10 @@ class Facts:
     """
     broken_links: tuple[Obstacle, ...] = ()
     """The faults of URLs that keep no listed member from serving now. The others are in `HostEvidence.obstacle`."""
+    corrections: tuple[Correction, ...] = ()
+    """The members whose wrong settings have known right values."""
+    is_unformed: bool = False
+    """Whether no member is known to have served."""
     has_errors: bool = False
     """Whether a check has found an error."""
     load_balancer: str = ""

@@ -45,6 +45,8 @@ class BrokenLink:
     setting: str = ""
     """The setting of `member` that is to be corrected."""
     facts: Mapping[str, object] = field(default_factory=dict)
+    correction: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The values that remove the fault, if there is exactly one right answer. It may have the token."""
     test: str = ""
     """A command that shows the fault, if no setting is wrong."""
 

@@ -12,6 +12,7 @@ from balsad.balsadm.base.next_command import (
     ReplicaChange,
 )
 from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.survey.readings.corrections import Correction
 
 
 def option(name: str, *values: str) -> tuple[str, ...]:
@@ -127,6 +128,26 @@ class UnsetForce(Operate):
     @property
     def options(self) -> Options:
         return {"unset": ("force-new-cluster",)}
+
+
+@dataclass(frozen=True)
+class CorrectSettings(Operate):
+    """Give members their wanted settings, as `restart --set` would. Only `recover` knows them for all hosts."""
+
+    command = "restart"
+    corrections: tuple[Correction, ...]
+    started: tuple[str, ...]
+    """Those that are expected to serve afterwards. The others only get their files."""
+    founds_cluster: bool = False
+
+    @property
+    def line(self) -> NextCommand:
+        return NextCommand.of("recover", *(["--new-cluster"] if self.founds_cluster else []))
+
+    def as_result(self) -> dict[str, object]:
+        """Name the settings without their values, of which the token is a secret."""
+        settings = {correction.name: [name for name, _ in correction.settings] for correction in self.corrections}
+        return {"kind": self.command, "settings": settings}
 
 
 @dataclass(frozen=True)

@@ -58,13 +58,15 @@ class Condition(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answers:
-    """What the operator has said: `--gone`, `--address` and `--from`."""
+    """What the operator has said: `--gone`, `--address`, `--from` and `--new-cluster`."""
 
     gone: frozenset[str] = frozenset()
     addresses: Mapping[str, str] = field(default_factory=dict)
     """By member: the new address of its host or, if that is lost, the host that replaces it."""
     source: str = ""
     """The member, file or backup whose data to keep; empty without `--from`."""
+    is_new: bool = False
+    """Whether the cluster has never had data, so that its members may start empty."""
 
     def new_host_of(self, name: str) -> str | None:
         """Return the address to which a member's host has moved, without the ssh user."""

@@ -37,6 +37,7 @@ class SituationId(StrEnum):
     CERTIFICATES = "certificates"
     STOPPED = "stopped"
     FAILED = "failed"
+    WRONG_SETTINGS = "wrong-settings"
     BLOCKED = "blocked"
     UNVISITED = "unvisited"
     NO_ACCESS = "no-access"
