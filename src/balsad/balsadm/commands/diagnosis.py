@@ -33,6 +33,7 @@ from balsad.balsadm.commands.shapes import (
     TOP_MEMBER,
     VOLUME,
     Maybe,
+    OrNull,
 )
 from balsad.ctl.command import Command
 
@@ -75,6 +76,29 @@ def commands() -> list[Command]:
                     | dict.fromkeys(("running", "is_fatal", "is_from_peer"), bool)
                     | {"settings": [str], "setting_places": str}
                 ],
+            },
+        ),
+        Subcommand(
+            "settings [SETTING...]",
+            "diagnosis.settings:run",
+            changes=False,
+            result={
+                "settings": [
+                    {
+                        "name": str,
+                        "differs": bool,
+                        "members": [
+                            {
+                                "member": str,
+                                "running": Maybe(OrNull(str)),
+                                "stored": Maybe(OrNull(str)),
+                                "is_unapplied": bool,
+                                "path": Maybe(str),
+                                "line": Maybe(int),
+                            }
+                        ],
+                    }
+                ]
             },
         ),
         Subcommand(

@@ -84,9 +84,11 @@ def examine(
     if inspects_hosts and HOSTS in wanted:
         from balsad.balsadm.doctor.gateway import with_gateway_findings
         from balsad.balsadm.doctor.hosts import with_host_findings
+        from balsad.balsadm.doctor.installed_settings import with_setting_findings
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
         facts = with_gateway_findings(facts, survey.visits, sources.session.connection)
+        facts = with_setting_findings(facts, survey.visits)
         if facts.has_users:
             from balsad.balsadm.doctor.peer_port import with_peer_port_finding
 

@@ -249,6 +249,13 @@ def test_a_healthy_cluster_has_no_findings() -> None:
 def test_each_check_has_a_planted_fault() -> None:
     # tests/e2e/operator/on_host, test_pods_replicas.py
     elsewhere = {"repair-blocked", "flags-ignored", "pod-not-member", "scaled-down"}
+    elsewhere |= {
+        "member-open",
+        "setting-differs",
+        "setting-unapplied",
+        "apiserver-few-members",
+    }  # test_doctor_drift.py
+    elsewhere |= {"not-enabled"}  # test_boot_warning.py
     elsewhere |= {"peer-port-open"}  # test_certs_client_certificate.py
     elsewhere |= {"broken-link", "gateway-off"}  # test_survey_links.py, test_interop_gateway.py
     elsewhere.add("election-closed")  # test_restored_leases.py

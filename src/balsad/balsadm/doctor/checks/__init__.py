@@ -53,7 +53,7 @@ def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
 
 
 def _from_hosts(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
-    """Declare a finding that `doctor.hosts`, `doctor.gateway` or `doctor.peer_port` makes."""
+    """Declare a finding that is made from the visits to the hosts, as in `doctor.hosts`."""
 
     def select(facts: Facts) -> list[Finding]:
         return [finding for finding in facts.host_findings if finding.id == finding_id]
@@ -219,6 +219,7 @@ CHECKS: Final[dict[str, Check]] = {
     ),
     "open-to-all": Check(setup.open_to_all, (USERS,), severity=WARNING, alerting=Alerting.ONE_PER_CLUSTER),
     **_from_hosts("peer-port-open", USERS, severity=WARNING, alerting=Alerting.ONE_PER_CLUSTER),
+    **_from_hosts("member-open", severity=ERROR),
     # ---- speed
     "applied-behind": Check(resources.applied_behind, severity=WARNING, alerting=Alerting.EXPECTED_OF_RESTART),
     **_from_sample("disk-stalled", explains=("leader-changes",), explains_of_member=("member-down", "applied-behind")),
@@ -249,6 +250,10 @@ CHECKS: Final[dict[str, Check]] = {
     "name-mismatch": Check(urls.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
     **_from_hosts("gateway-off", severity=WARNING),
     **_from_hosts("flags-ignored"),
+    **_from_hosts("setting-differs", severity=WARNING),
+    **_from_hosts("setting-unapplied", severity=WARNING),
+    **_from_hosts("not-enabled", severity=WARNING),
+    **_from_hosts("apiserver-few-members", severity=WARNING),
     "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
     "fragmented": Check(resources.fragmented, severity=WARNING),
     "cron-every-minute": Check(setup.cron_every_minute, (MACHINE,), severity=WARNING),
