@@ -22,8 +22,8 @@ def enable_v2_auth(url: str) -> None:
         assert fetch(f"{url}/v2/auth/{path}", "PUT", body)[0] in (200, 201)
 
 
-def hide_files(directory: Path, url: str) -> None:
+def hide_files(directory: Path, url: str, member: str = "default") -> None:
     """Write a cluster file in which the only member's data dir is an empty one, so that only its API can be read."""
     (directory / "clusters.toml").write_text(
-        f'[clusters.prod]\nendpoints = ["{url}"]\n[clusters.prod.hosts.default]\ndata-dir = "{directory}/elsewhere"\n'
+        f'[clusters.prod]\nendpoints = ["{url}"]\n[clusters.prod.hosts.{member}]\ndata-dir = "{directory}/elsewhere"\n'
     )

@@ -10,7 +10,7 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand, balsadm
-from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, V2RootNeeded
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
 from balsad.balsadm.output.report import Report
@@ -237,6 +237,8 @@ class Context:
             yield
         except BrokenPipeError:
             raise
+        except V2RootNeeded as problem:
+            self.output.fail(problem.suggest(self.repeated("--user", "root")))
         except FAILURES as error:
             self.output.fail(self.session.problem_of(error))
 

@@ -3,6 +3,8 @@
 import json
 import shutil
 import subprocess
+from base64 import b64encode
+from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
@@ -10,6 +12,7 @@ import pytest
 
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.v2_kit import enable_v2_auth, hide_files
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.judges import judge
 from tests.kit.waiting import TIMEOUT_S, wait_for_success
@@ -149,3 +152,39 @@ def test_the_archive_of_a_v2_backup_is_found_and_restored(tmp_path, monkeypatch)
         v2(host, "DELETE", "/service/config")
         cluster.put("v3", "1")
         assert balsadm("recover").code == 0, "a key that was deleted after the restore is not lost"
+
+
+def test_a_backup_without_the_v2_users_is_restored_with_authentication_and_a_root_user(tmp_path, monkeypatch):
+    def status(password):
+        credentials = b64encode(f"root:{password}".encode()).decode()
+        request = Request(
+            f"{host.client_url}/v2/keys/a", headers={"Authorization": f"Basic {credentials}"} if password else {}
+        )
+        try:
+            with urlopen(request, timeout=TIMEOUT_S) as response:
+                return response.status
+        except HTTPError as error:
+            with error:
+                return error.code
+
+    flags = ("--target", tmp_path / "backups", "-w", "json")
+    with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", size=1) as cluster:
+        (host,) = cluster.hosts
+        v2(host, "PUT", "/a", value="1")
+        enable_v2_auth(host.client_url)
+        with monkeypatch.context() as elsewhere:  # a machine that cannot read the member's files
+            (tmp_path / "laptop").mkdir()
+            hide_files(tmp_path / "laptop", host.client_url, host.name)
+            elsewhere.setenv("BALSAD_CONFIG", str(tmp_path / "laptop" / "clusters.toml"))
+            backup = balsadm("backup", "run", "--user=root:secret", *flags).json["result"]
+        assert backup["v2_lacks"] == ["hidden-keys", "users"]
+        host.kill()
+        shutil.rmtree(host.data_dir / "member")
+
+        refused = balsadm("restore", backup["name"], "--yes", *flags)
+        assert (refused.code, refused.json["findings"][-1]["id"]) == (3, "v2-root-needed")
+        assert refused.json["next"][0].endswith("--user root"), refused.json["next"]
+        restored = balsadm("restore", backup["name"], "--yes", "--user=root:new", *flags)
+
+        assert restored.code == 0, restored.out + cluster.logs()
+        assert [status(password) for password in ("", "secret", "new")] == [401, 401, 200]

@@ -164,7 +164,9 @@ def apply_rules(way: WayBack, db: DbFile, v2: V2State) -> Applied:
         *_warning("finding.leases-unnoticed", unnoticed),
         *_warning("finding.leases-return", [key.key for key in kept_keys if not key.is_held]),
         *_describe_rest(way, judgement, "rebuild.keeps-auth"),
-        *_describe_rest(way, judged_v2.judgement, "rebuild.keeps-v2-auth"),
+        *_describe_rest(
+            way, judged_v2.judgement, "rebuild.new-v2-root" if judged_v2.is_root_new else "rebuild.keeps-v2-auth"
+        ),
     ]
     unchanged = {} if read is None or way.is_deferred else _deciding_revisions(judgement, present.keys)
     compared = present_keys if way.restores_leases else [*kept_keys, *present_keys]

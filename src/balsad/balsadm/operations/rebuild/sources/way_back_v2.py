@@ -6,6 +6,7 @@ below /2, whose passwords only a member's files and the backups have.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,8 +16,10 @@ from typing import Final, NamedTuple
 from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
 from balsad.balsadm.backup.configuration.selection import load_targets
 from balsad.balsadm.backup.configuration.settings import BackupSettings
-from balsad.balsadm.base.problem import REFUSED, BackupDamaged, Problem
+from balsad.balsadm.base.problem import REFUSED, BackupDamaged, Problem, V2RootNeeded
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.connection import login_of
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.v2_api import V2Api, V2Error, V2Key
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.history.writing import patroni
@@ -29,6 +32,8 @@ from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch
 from balsad.balsadm.operations.rebuild.sources.v2_data import read_member_v2
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.base.go.timestamps import NS
+from balsad.server.auth.passwords import SALT_BYTES, hash_password, new_salt
+from balsad.server.v2store.access import ROOT, User
 from balsad.server.v2store.node import PERMANENT, Node
 from balsad.server.v2store.recovery import recover
 from balsad.server.v2store.saved import save
@@ -37,6 +42,7 @@ from balsad.server.v2store.store import KEYS_NAMESPACE, Store
 _USERS: Final = "/2"
 _SWITCH: Final = "/2/enabled"
 _ROOT_USER: Final = "/2/users/root"
+_BCRYPT_COST: Final = 10
 _LEASE: Final = 1
 """The lease of every key with a TTL."""
 _START_S: Final = 60
@@ -51,6 +57,8 @@ class PresentV2:
     has_auth: bool = False
     files: V2State = field(default_factory=V2State)
     """A store with the users; empty if it is not needed, or could not be read."""
+    is_root_new: bool = False
+    """Whether the users are lost, and `files` has only a root user with the password of balsadm's login."""
 
 
 class JudgedV2(NamedTuple):
@@ -60,6 +68,7 @@ class JudgedV2(NamedTuple):
     """The keys with a TTL that keep their present holders."""
     unchanged: dict[bytes, bytes]
     """The present values of Patroni's deciding keys; empty for an absent one."""
+    is_root_new: bool = False
 
 
 def read_present_v2(
@@ -80,9 +89,24 @@ def read_present_v2(
         files = _newest_with_users(search.hosts)
     if files is None and old.saved and (has_auth or not keys):  # the cluster may have lost its users with its keys
         files = _of_backups(search.backups, tree.current_index)
-    if files is not None and _is_enabled(_tree_of(files)):
+    if files is not None and _has_users(_tree_of(files)):
         return PresentV2(keys, True, files)
+    # A backup that could read only the API has the switch without the users. Nobody could log in to repair that.
+    if _is_enabled(tree) or (files is not None and _is_enabled(_tree_of(files))):
+        return PresentV2(keys, True, _only_root(search.backups.session), is_root_new=True)
     return PresentV2(keys, bool(has_auth))
+
+
+def _only_root(session: ClusterSession) -> V2State:
+    """A store with authentication, whose only user is root, with the password of the login. Raises Problem."""
+    user, password = login_of(session.connection, session.console)
+    if user != ROOT or not password:
+        raise V2RootNeeded("v2-root-needed", code=REFUSED)
+    hashed = hash_password(_encoded(password), new_salt(os.urandom(SALT_BYTES), _BCRYPT_COST))
+    tree = Store()
+    tree.set_file(_SWITCH, "true")
+    tree.set_file(_ROOT_USER, User(name=ROOT, password=hashed.decode()).with_root_role().encode())
+    return V2State(save(tree))
 
 
 def _of_backups(settings: BackupSettings, source_index: int) -> V2State | None:
@@ -161,7 +185,8 @@ def judge_v2(old: V2State, present: PresentV2, *, restores_leases: bool) -> Judg
     is_changed = judgement.scopes or held or renewed or judgement.keeps_users
     deciding = (scope + name for scope in judgement.scopes for name in patroni.DECIDING)
     unchanged = {key: present_values.get(key, b"") for key in deciding} if present.keys else {}
-    return JudgedV2(V2State(save(tree), old.is_complete) if is_changed else old, judgement, held, unchanged)
+    state = V2State(save(tree), old.is_complete) if is_changed else old
+    return JudgedV2(state, judgement, held, unchanged, present.is_root_new)
 
 
 def _keep_users(tree: Store, present: V2State) -> None:
