@@ -205,8 +205,9 @@ def _exit_codes() -> Iterator[str]:
     yield "`etcd`, `etcdctl` and `etcdutl` use etcd's exit codes. balsadm uses these:"
     yield _table(("Code", "Meaning"), ((str(code), meaning) for code, meaning in problem.EXIT_CODES.items()))
     yield (
-        "With `-w json`, a command prints one object with the fields `format`, `command`, `cluster`, `code`, `result` "
-        "and `findings`. `balsadm COMMAND --schema` prints its JSON Schema. Fields are added but never renamed. Each "
+        "With `-w json`, a command prints one object with the fields `format`, `command`, `cluster`, `code`, "
+        "[`changed`](operations.md#repeating-a-command), `result` and `findings`. "
+        "`balsadm COMMAND --schema` prints its JSON Schema. Fields are added but never renamed. Each "
         "finding has a stable `id`, which scripts should use instead of the text of a message. Bytes that are not "
         'UTF-8 appear as `{"base64": "..."}`. Progress messages go to standard error.'
     )

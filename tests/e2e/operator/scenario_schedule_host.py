@@ -44,6 +44,7 @@ def timer(host: SystemdHost) -> None:
     host.wait(f"test $(ls {target}/*/manifest.json | wc -l) -gt {first}")
     assert {backup["state"] for backup in backups_in(host, ODD_DIRECTORY)} == {"proven"}
     assert host.run("systemctl is-enabled balsad-backup-prod.timer") == "enabled\n"
+    assert '"changed": false' in host.run(f"{BALSADM} backup schedule --every 1m --target {target} -w json")
 
     host.run(f"{BALSADM} backup schedule --remove")
     assert_no_unit_remains(host)
@@ -91,6 +92,9 @@ def follower_that_fails(host: SystemdHost) -> None:
 
 def guard(host: SystemdHost) -> None:
     assert "Enabled balsad-guard-prod.service" in host.run(f"{BALSADM} guard install")
+    pid = host.run("systemctl show balsad-guard-prod | grep ^MainPID")
+    assert '"changed": false' in host.run(f"{BALSADM} guard install -w json")
+    assert host.run("systemctl show balsad-guard-prod | grep ^MainPID") == pid
     host.run(f"{BALSADM} guard install --remove")
 
 

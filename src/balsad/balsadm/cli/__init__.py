@@ -15,6 +15,7 @@ A command reaches the cluster through `context.session` and reports through `con
     raise Problem("no-target", code=USAGE, ...)       ends the command with the text `problem.no-target`
     context.confirm(steps)                            before a change: shows the plan, handles --dry-run and --yes
 
+`base/change_tracking.py` supplies `changed` of the JSON object.
 Exit codes are in `base/problem.py`. The packages below raise `Problem` with an ID and fields, never with text.
 The commands that a problem suggests are in `texts/commands.py`.
 """

@@ -8,6 +8,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Final
 
+from balsad.balsadm.base.change_tracking import tracking_changes
 from balsad.balsadm.base.problem import FAILED, PARTLY, USAGE, Problem, UserWanted
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.etcdctl_names import redirect
@@ -62,7 +63,8 @@ def run(console: Console, args: list[str]) -> int:
     except Problem as problem:
         console.error(printable(redact(texts(f"problem.{problem.id}", **problem.facts))))
         return problem.code
-    return _run_subcommand(Context(command, console, texts, name_of(command)))
+    with tracking_changes():
+        return _run_subcommand(Context(command, console, texts, name_of(command)))
 
 
 def _run_subcommand(context: Context) -> int:

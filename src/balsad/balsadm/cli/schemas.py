@@ -27,6 +27,7 @@ def schema_of(command: str) -> dict[str, Any]:
         "command": str,
         "cluster": str,
         "code": int,
+        "changed": bool,
         "result": declared()[command].result,
         "findings": [FINDING],
         "next": Maybe([str]),

@@ -27,7 +27,7 @@ class Subcommand(Command):
         """
         use       its name and its arguments: "member NAME"
         run       "module:function" below `cli`, which is imported only when the command runs
-        changes   whether it may change a cluster, its hosts, its backups or the cluster file
+        changes   whether it may change a cluster, its hosts, its backups, the cluster file or certificates
         result    the fields of `result` in its JSON output; one that ended early may lack any of them
         part_of   the command that the manual teaches for the same job; its help names that one
         operations  by `Operation.KIND`, the "module:Class" below `operations` with which `recover resume` finishes

@@ -71,7 +71,7 @@ def _certs() -> list[Command]:
             text("to-dir"),
             *repeated("ca-key"),
             number("days"),
-            changes=False,
+            changes=True,
             result={"name": str, "cert": str, "key": str, "cacert": str, "expires": str},
         ),
         Subcommand(

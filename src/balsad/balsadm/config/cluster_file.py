@@ -23,6 +23,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.files import PRIVATE_FILE, is_read_only, make_directory, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, unknown
 from balsad.balsadm.base.redaction import MASK, redact_all
@@ -342,6 +343,7 @@ def make_private_if_secret(path: str, clusters: Iterable[Mapping[str, Any]]) -> 
         with os_errors_as("cannot-write", path=path):
             if (mode := stat.S_IMODE(os.stat(path).st_mode)) & stat.S_IRWXO:
                 os.chmod(path, mode & ~stat.S_IRWXO)
+                mark_changed()
 
 
 def write_file(path: str, text: str, mode: int = 0) -> None:
@@ -359,3 +361,4 @@ def _write_bytes(path: str, content: bytes, mode: int = 0) -> None:
             replace_file(path, content, mode or PRIVATE_FILE)
         else:
             replace_file(path, content, mode=None)
+    mark_changed()

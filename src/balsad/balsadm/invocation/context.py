@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.balsadm.base.change_tracking import mark_confirmed
 from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand, balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, V2RootNeeded
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
@@ -254,8 +255,11 @@ class Context:
         if self.flags.on("dry-run"):
             self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done
-        if self.flags.on("yes"):
-            return
+        if not self.flags.on("yes"):
+            self._ask_for_name()
+        mark_confirmed()
+
+    def _ask_for_name(self) -> None:
         connection = self.session.connection
         name = connection.name or "yes"
         if self.output.format == "json" or not sys.stdin.isatty():

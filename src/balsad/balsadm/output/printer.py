@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Protocol
 
+from balsad.balsadm.base.change_tracking import has_changed
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     Advice,
@@ -540,6 +541,7 @@ class Output:
                 "command": self._command,
                 "cluster": self._session.cluster_name,
                 "code": self.code,
+                "changed": has_changed(self.code),
                 "result": self.result,
                 "findings": redact_all(self.findings),
             }

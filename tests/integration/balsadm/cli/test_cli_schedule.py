@@ -238,7 +238,9 @@ def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path
     assert failed.code == 1
     last_line = (systemd / "journal").read_text().splitlines()[-1]
     assert f"its first backup failed: {last_line.rstrip('.')}" in failed.error
-    assert balsadm("backup", "schedule", "--remove").code == 0
+    assert balsadm("backup", "schedule", "--follow", "--remove").code == 1
+    removals = [balsadm("backup", "schedule", "--remove", "-w", "json").json for _ in range(2)]
+    assert [(own["code"], own["changed"]) for own in removals] == [(0, True), (0, False)]
     assert not list(systemd.glob("balsad-backup-*"))
 
 

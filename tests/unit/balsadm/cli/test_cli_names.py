@@ -58,7 +58,8 @@ def test_a_removed_cluster_leaves_the_others_and_a_private_copy(config):
     assert config.read_text().strip() == KEPT.strip()
     assert tomllib.loads(copy.read_text()) == tomllib.loads(PROD)
     assert stat.S_IMODE(copy.stat().st_mode) == 0o600
-    assert balsadm("cluster", "remove", "prod").code == 2
+    again, typo = (balsadm("cluster", "remove", name, "-w", "json").json for name in ("prod", "prdo"))
+    assert [(own["code"], own["changed"]) for own in (result.json, again, typo)] == [(0, True), (0, False), (2, False)]
     assert balsadm("cluster", "remove", "test").code == 0
     assert balsadm("cluster", "list", "-w", "json").json["result"]["clusters"] == []
 

@@ -40,6 +40,7 @@ from balsad.balsadm.backup.restore_points.users import (
     users_periods,
 )
 from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.base.change_tracking import mark_changed
 
 _PERIOD_FORMATS: Final = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m"}
 _DAY_MS: Final = 86_400_000
@@ -236,6 +237,8 @@ def remove_expired_segments(
             continue
         store = open_for_writing(target, stored)
         segments = expired_segments(history, stored, before_ms)
+        if segments:
+            mark_changed()
         store.remove(segments)
         store.remove_records(expired_records(stored, segments, before_ms))
         if files := [copy.file for copy in expired_v2_copies(stored, before_ms)]:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.schedule.job import Interval, Job, JobKind
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE, persist, remove_file
 from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as
 from balsad.balsadm.config.file_changes import FileChange
@@ -144,19 +145,20 @@ def is_enabled(unit: str) -> bool:
     return systemctl("is-enabled", unit, check=False).strip() == "enabled"
 
 
-def remove(job: Job) -> str:
-    """Returns the name of the removed unit. Raises Problem."""
+def remove(job: Job) -> bool:
+    """Remove the job, or what an interrupted removal has left. Returns False if there is nothing. Raises Problem."""
     service = unit_name(job, ".service")
     unit = main_unit(job)
-    if not os.path.exists(os.path.join(UNITS, unit)):
-        raise Problem("no-schedule", unit=unit)
-    systemctl("disable", "--now", unit)
+    paths = (os.path.join(UNITS, service), os.path.join(UNITS, unit), secrets_path(job))
+    if not any(map(os.path.exists, paths)):
+        return False
+    systemctl("disable", "--now", unit, check=os.path.exists(os.path.join(UNITS, unit)))
     # A service whose last run failed would stay listed and keep the host "degraded".
     systemctl("reset-failed", service, check=False)
-    for path in (os.path.join(UNITS, service), os.path.join(UNITS, unit), secrets_path(job)):
+    for path in paths:
         remove_file(path)
     systemctl("daemon-reload")
-    return unit
+    return True
 
 
 def invocation_id(service: str) -> str:
@@ -192,6 +194,8 @@ def read_log(service: str, invocation: str) -> list[str]:
 
 def systemctl(*args: str, check: bool = True) -> str:
     """Run systemctl and return its output. Raises Problem."""
+    if args[0] in ("enable", "disable", "restart", "stop"):
+        mark_changed()
     try:
         done = subprocess.run(["systemctl", *args], capture_output=True, text=True)
     except FileNotFoundError as error:

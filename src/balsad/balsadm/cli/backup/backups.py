@@ -33,6 +33,7 @@ from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire, remove_expired_backups
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import ClusterAmbiguous, Problem, TargetFull
@@ -97,6 +98,7 @@ def _back_up(context: Context, once_per_s: int) -> None:
         context.output.say("backup.made-already", name=other.backup, host=other.runner.partition(":")[0])
         return
     assert outcome.manifest is not None
+    mark_changed()
     _report(context, archive, outcome)
     backup_place.save_settings(context, archive, outcome)
     _write_metrics(context, outcome, time.monotonic() - begin)
@@ -494,6 +496,8 @@ def _prune(context: Context) -> None:
     expired = expired_backups(history, keep, now)
     unreadable: dict[str, Problem] = {}
     if not context.flags.on("dry-run"):
+        if expired:
+            mark_changed()
         expired, unreadable = remove_expired_backups(archive, history, expired, _keys_at_hand(context))
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
     context.output.result.update(kept=sorted(kept), removed=[backup.name for backup in expired])
@@ -511,6 +515,8 @@ def _prune(context: Context) -> None:
     if not unreadable:
         remove_expired_segments(archive.target, history, before_ms)
     incomplete = archive.remove_incomplete(now)
+    if incomplete:
+        mark_changed()
     context.output.result["leavings"] = incomplete
     context.output.say("backup.pruned", kept=len(kept), removed=len(expired), leavings=incomplete)
 

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from typing import Final
 
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.invocation.archiving import log_event
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.continuous import ContinuousBackup
@@ -34,6 +35,7 @@ def run(context: Context) -> None:
 
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, stop)
+    mark_changed()
     with ThreadPoolExecutor(2) as pool:
         copy_runs = [pool.submit(backup.run) for backup in copies]
         # Until it is stopped, a copy ends only by an unexpected exception. `result()` raises that below.

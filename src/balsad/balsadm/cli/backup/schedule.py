@@ -78,11 +78,7 @@ def set_up(context: Context, job: Job) -> None:
     if context.flags.on("remove"):
         context.reject_flags("print", because="--remove")
         context.ignore_flags("secret", "every", "time", "target", "identity", because="--remove")
-        output.say("schedule.removed", unit=systemd.remove(job))
-        if job.kind is JobKind.GUARD:
-            from balsad.balsadm.invocation.installation import forget_own_guard
-
-            forget_own_guard(context)
+        _remove(context, job)
         return
     if format not in ("kubernetes", "secret"):
         context.ignore_flags("secret", because=f"--print {format}" if format else "systemd")
@@ -99,6 +95,21 @@ def set_up(context: Context, job: Job) -> None:
         _install(context, job)
 
 
+def _remove(context: Context, job: Job) -> None:
+    """Remove the job. If only the other kind of schedule is installed, --follow is probably wrong, and it fails."""
+    from balsad.balsadm.invocation.installation import forget_own_guard
+
+    unit, is_guard = systemd.main_unit(job), job.kind is JobKind.GUARD
+    if systemd.remove(job):
+        context.output.say("schedule.removed", unit=unit)
+        if is_guard:
+            forget_own_guard(context)
+    elif not is_guard and any(own.job.kind is not JobKind.GUARD for own in installed_jobs(job.cluster)):
+        raise Problem("no-schedule", unit=unit)
+    else:
+        context.output.say("problem.no-schedule", unit=unit)
+
+
 def _install(context: Context, given: Job) -> None:
     """Install and start the job, and say what it has saved, what it replaces, and what remains unprotected."""
     from balsad.balsadm.invocation.installation import Installation
@@ -111,7 +122,12 @@ def _install(context: Context, given: Job) -> None:
     earlier = next((own.job for own in installed_jobs(given.cluster) if own.job.kind is job.kind), None)
     installation = Installation(context, job, given.cluster)
     # The result describes what the started job was seen to do, with the URL of its target.
-    observed = installation.run(restarts=True)
+    try:
+        observed = installation.run(restarts=False)
+    except Problem as problem:
+        if installation.is_needed or problem.id != "job-fails":
+            raise
+        observed = installation.run(restarts=True)  # a running job reports its last error, which may be fixed by now
     output.show(Report(result=[own.note for own in observed]))
     installation.show_log()
     if job.kind is JobKind.BACKUP:

@@ -12,6 +12,7 @@ from typing import Any
 from cryptography import x509
 
 from balsad.balsadm.base import pem
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -31,7 +32,12 @@ from balsad.balsadm.invocation.repairs.certificates import (
     report_failures,
 )
 from balsad.balsadm.operations.certs import planning
-from balsad.balsadm.operations.certs.client_certificate import ClientFiles, issue_client_certificate, write_client_files
+from balsad.balsadm.operations.certs.client_certificate import (
+    ClientFiles,
+    find_equivalent,
+    issue_client_certificate,
+    write_client_files,
+)
 from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
@@ -109,8 +115,11 @@ def issue(context: Context) -> None:
     has_roles = not versions or cluster.run(has_authentication(cluster.client)) is not False
     keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
     issued = issue_client_certificate(inventory, name, days, keys, has_roles=has_roles, versions=versions)
-    write_client_files(files, issued)
-    expires = pem.expiry(issued.pair.certificate)
+    if (existing := find_equivalent(files, issued, has_days=bool(days))) is None:
+        write_client_files(files, issued)
+    else:
+        output.say("certs.already-issued", name=name)
+    expires = pem.expiry(existing or issued.pair.certificate)
     output.result.update(name=name, **asdict(files), expires=expires.isoformat())
     output.say("certs.issued", name=name, date=f"{expires:%Y-%m-%d}")
     output.table(("role", "file"), [("--cert", files.cert), ("--key", files.key), ("--cacert", files.cacert)])
@@ -138,6 +147,7 @@ def _write_requests(context: Context, inventory: Inventory, directory: str, opti
     for path, file in paths.items():
         names = planning.names_to_add(inventory, file.certificates[0])
         planning.write_request(path, file, names, planning.usages_to_add(inventory, file.certificates[0]))
+        mark_changed()
         if names:
             context.output.note("certs.request-adds", path=path, names=", ".join(names))
         context.output.line(path)

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.times import format_local_time, parse_duration
@@ -35,6 +36,7 @@ def run(context: Context) -> None:
         return
     from balsad.balsadm.guard.daemon import serve
 
+    mark_changed()
     serve(context)
 
 
@@ -128,6 +130,7 @@ def pause(context: Context) -> None:
     """Suspend automatic repairs for the given duration. An action that has already begun is only reported."""
     until = time.time() + parse_duration(context.args[0])
     journal = maintenance.pause(open_action_log(context), until)
+    mark_changed()
     context.output.result["until"] = format_local_time(until)
     context.output.say("guard.paused", name=context.session.connection.title, time=format_local_time(until))
     if (running := journal.open) is not None:
@@ -147,6 +150,8 @@ def resume(context: Context) -> None:
     if steps or context.flags.on("dry-run"):
         context.confirm(steps or [texts("guard.would-resume", name=name)])
     maintenance.resume(log, journal)
+    if journal.paused_until > time.time() or journal.failed or journal.stopped:
+        mark_changed()
     context.output.say("guard.resumed", name=name)
 
 

@@ -6,6 +6,7 @@ import os
 from contextlib import closing, suppress
 from dataclasses import replace
 
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
@@ -159,6 +160,7 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
         remove_locks(DataDir(data_dir).db)
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
+    mark_changed()
     revision = max(1, restored.revision)  # A database without keys has no rows, but its member starts at revision 1.
     context.output.result.update(path=data_dir, revision=revision, name=name)
     context.output.show(restored_directory(data_dir, name, revision, has_v2_keys=bool(options.v2_tree)))
@@ -187,6 +189,7 @@ def _to_file(context: Context, source: OpenedSource) -> None:
     revision = export_snapshot(
         source.path, source.name, target, known_revision(context, named_cluster(context), source)
     )
+    mark_changed()
     with suppress(Problem, OSError):  # without the record, `recover` asks once which data to keep
         record_export(revision)
     context.output.result.update(path=target, revision=revision)

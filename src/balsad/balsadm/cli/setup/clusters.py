@@ -14,12 +14,12 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
-from balsad.balsadm.base.state_dir import new_dir, state_dir
+from balsad.balsadm.base.state_dir import new_dir, state_dir, state_root
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.probing import reach
-from balsad.balsadm.cluster.session import KUBERNETES_FLAGS
+from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.model.host import hostname_of
@@ -32,6 +32,7 @@ from balsad.errors import RequestError
 
 # Directories and systemd units are named after it.
 _NAME: Final = re.compile(r"\w[\w.-]*")
+_CREDENTIALS: Final = ("cacert", "cert", "key", "user", "insecure-skip-tls-verify")
 
 
 def require_valid_name(name: str) -> None:
@@ -39,23 +40,20 @@ def require_valid_name(name: str) -> None:
         raise Problem("cluster-name", code=USAGE, name=name)
 
 
-def require_new_name(context: Context, name: str) -> None:
-    if known := context.session.cluster_file.clusters.get(name):
-        raise Problem("cluster-is-known", code=REFUSED, name=name, path=known.path)
+def name_taken(known: KnownCluster) -> Problem:
+    return Problem("cluster-is-known", code=REFUSED, name=known.name, path=known.path)
 
 
 def add(context: Context) -> None:
     name = context.args[0]
     require_valid_name(name)
-    require_new_name(context, name)
-    if context.given("kubernetes"):
-        from balsad.balsadm.invocation.pods import discover
-
-        settings, membership = discover(context)
-    else:
-        settings, membership = ask_cluster(context, name, may_be_down=True)
+    if saved := context.session.cluster_file.clusters.get(name):
+        _require_same_entry(context, saved)
+        context.output.result.update(_facts(saved, is_default=name == context.session.cluster_file.default))
+        context.output.say("cluster.already-added", name=name, path=saved.path)
+        return
+    settings, membership = _make_entry(context, name)
     connection = context.session.connection
-    settings |= credentials_of(connection, referenced=settings.get("kubernetes", ()))
     for cluster in context.session.cluster_file.clusters.values():
         if cluster.text("id") == settings.get("id"):
             context.output.note("cluster.same", name=cluster.name, path=cluster.path)
@@ -75,6 +73,35 @@ def add(context: Context) -> None:
     context.output.say("cluster.added", name=name, count=len(membership.members), path=path)
     _warn_unless_fit_for_backups(context, settings, is_up=is_up)
     context.output.say("cluster.next" if is_up else "cluster.next-down", name=name)
+
+
+def _make_entry(context: Context, name: str) -> tuple[dict[str, Any], Membership]:
+    """Return the settings that `cluster add` saves for the cluster that its flags select, and the members."""
+    if context.given("kubernetes"):
+        from balsad.balsadm.invocation.pods import discover
+
+        settings, membership = discover(context)
+    else:
+        settings, membership = ask_cluster(context, name, may_be_down=True)
+    return settings | credentials_of(context.session.connection, referenced=settings.get("kubernetes", ())), membership
+
+
+def _require_same_entry(context: Context, saved: KnownCluster) -> None:
+    """Raises Problem unless the flags select the saved cluster, with the saved credentials."""
+    is_named = bool(context.given("endpoints")) and set(context.session.connection.endpoints) <= set(saved.endpoints)
+    try:
+        settings, _ = _make_entry(context, saved.name)
+    except FAILURES as error:
+        if is_named:  # the saved cluster itself cannot be checked, which is no conflict
+            raise
+        raise name_taken(saved) from error
+    # Clusters that were set up alike have the same ID, so the addresses must match too.
+    has_endpoints = is_named or set(settings["endpoints"]) == set(saved.endpoints)
+    has_id = saved.text("id") in ("", settings.get("id"))
+    has_pods = settings.get("kubernetes", {}).items() <= saved.settings.get("kubernetes", {}).items()
+    has_credentials = all(settings.get(key) == saved.settings.get(key) for key in _CREDENTIALS)
+    if not (has_endpoints and has_id and has_pods and has_credentials):
+        raise name_taken(saved)
 
 
 def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], *, is_up: bool) -> None:
@@ -251,6 +278,14 @@ def use(context: Context) -> None:
     context.output.say("cluster.used", name=cluster.name)
 
 
+def _was_removed(name: str) -> bool:
+    """Whether `cluster remove` has kept a copy of this cluster. Any other unknown name may be a typo."""
+    copy = os.path.join(state_root(os.environ), "removed", name, "clusters.toml")
+    with suppress(Problem):
+        return name in cluster_file.load({"BALSAD_CONFIG": copy}).clusters
+    return False
+
+
 def remove(context: Context) -> None:
     """Remove a cluster from the cluster file.
 
@@ -259,8 +294,12 @@ def remove(context: Context) -> None:
     from balsad.balsadm.backup.schedule.installed import installed_jobs
     from balsad.balsadm.base.journal import unfinished
 
-    known = context.session.cluster_file
-    cluster = known.get(context.args[0])
+    known, name = context.session.cluster_file, context.args[0]
+    if name not in known.clusters and _was_removed(name):
+        context.output.result["name"] = name
+        context.output.say("cluster.already-removed", name=name)
+        return
+    cluster = known.get(name)
     if installed := next(installed_jobs(cluster), None):
         command = of_cluster(installed.installer.with_arguments("--remove"), cluster.name)
         raise Problem("cluster-has-job", code=REFUSED, name=cluster.name, command=command)

@@ -6,6 +6,7 @@ import os
 import shutil
 from collections.abc import Sequence
 
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.demo.cluster import BALSAD, demo_cluster, write_forever
@@ -43,6 +44,7 @@ def _server(etcd: str) -> Sequence[str]:
 def cause_disaster(context: Context) -> None:
     scenario = context.args[0]
     repair = cause(scenario)
+    mark_changed()
     context.output.result.update(scenario=scenario, repair=repair)
     context.output.say(f"demo.{scenario}")
     context.output.say("demo.diagnose" if scenario == "slow-cluster" else "demo.repair", command=repair)

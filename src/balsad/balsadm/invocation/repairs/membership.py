@@ -20,6 +20,7 @@ from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan
 from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
 from balsad.balsadm.operations.membership.waiting import StoppedServer, find_stopped_server, record_removal
 from balsad.balsadm.output.report import Report
+from balsad.balsadm.survey.member_search.member_hosts import select_member
 from balsad.balsadm.survey.table.actions import AddOnHost, MoveToAddress
 from balsad.balsadm.texts import Note
 
@@ -38,7 +39,14 @@ def add_member(launcher: Launcher, action: AddOnHost) -> None:
     runner, cluster = launcher.start(), _connect(context)
     with runner.prepared() as journal:
         plan = partial(plan_add, context.session, context.output, cluster, journal, request)
-        runner.carry_out(cluster, journal, AddMember, plan, AddGoal(name=request.name, address=request.address))
+        if not runner.carry_out(cluster, journal, AddMember, plan, AddGoal(name=request.name, address=request.address)):
+            members = context.session.probe()
+            member = select_member(members, request.name).member
+            voters = sum(not other.member.isLearner for other in members)
+            context.output.result.update(
+                member=member.name, id=f"{member.ID:x}", client_urls=list(member.clientURLs), voters=voters
+            )
+            context.output.say("membership.already-there", member=request.name, address=request.address)
 
 
 def remove_member(launcher: Launcher, name: str, *, is_gone: bool) -> None:
@@ -78,7 +86,11 @@ def move_member(launcher: Launcher, action: MoveToAddress) -> None:
     runner, cluster = launcher.start(), _connect(context)
     with runner.prepared() as journal:
         plan = partial(plan_move, context.session, context.output, action.member, address, _ca_keys(context), timeout_s)
-        runner.carry_out(cluster, journal, MoveMember, plan, MoveGoal(member=action.member, address=address))
+        if not runner.carry_out(cluster, journal, MoveMember, plan, MoveGoal(member=action.member, address=address)):
+            member = select_member(context.session.probe(), action.member).member
+            urls = {"peer_urls": list(member.peerURLs), "client_urls": list(member.clientURLs)}
+            context.output.result.update(urls, member=member.name, id=f"{member.ID:x}")
+            context.output.say("membership.already-there", member=member.name, address=address)
 
 
 def _connect(context: Context) -> ClusterClient:

@@ -11,15 +11,19 @@ import re
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from balsad.balsadm.base import pem
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, new_private_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES, allowed_names
+from balsad.balsadm.operations.certs.defects import WARNING_PERIOD
 from balsad.balsadm.operations.certs.inventory import Inventory, Role, Trust
 from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -49,6 +53,7 @@ class ClientFiles:
 @dataclass(frozen=True, slots=True)
 class ClientCertificate:
     pair: generate.KeyPair
+    issuer: x509.Certificate
     server_cas: Sequence[x509.Certificate]
     """The CAs with which the client verifies the members."""
 
@@ -83,7 +88,7 @@ def issue_client_certificate(
     # Only the key, subject and usages of the template are used.
     template = generate.issue(generate.create_ca("template", days=1), name, days=1)
     pair = generate.KeyPair(issuer.issue(template.certificate, days=days), template.key)
-    return ClientCertificate(pair, _server_cas(inventory) or [issuer.certificate])
+    return ClientCertificate(pair, issuer.certificate, _server_cas(inventory) or [issuer.certificate])
 
 
 def _refuse_open_peer_port(inventory: Inventory, issuer: Issuer, name: str, versions: Sequence[str]) -> None:
@@ -134,6 +139,29 @@ def _server_cas(inventory: Inventory) -> list[x509.Certificate]:
     return list(dict.fromkeys(cas))
 
 
+def find_equivalent(files: ClientFiles, issued: ClientCertificate, *, has_days: bool) -> x509.Certificate | None:
+    """Return the certificate in `files` if it can take the place of the new one, and its key and CA file are there.
+
+    It must not be near its expiry. With `has_days`, it must also have been issued for the same period.
+    """
+    try:
+        old = pem.parse(read_small_file(files.cert).decode("utf-8-sig"))[0]
+        key = load_pem_private_key(read_small_file(files.key), None)
+    except (OSError, ValueError, IndexError, TypeError, UnsupportedAlgorithm):  # TypeError: the key is encrypted
+        return None
+    new, now = issued.pair.certificate, datetime.now(UTC)
+    period, new_period = (pem.expiry(own) - own.not_valid_before_utc for own in (old, new))
+    is_equivalent = (
+        (old.subject, pem.usages(old), pem.names(old)) == (new.subject, pem.usages(new), pem.names(new))
+        and pem.is_issued_by(old, issued.issuer)
+        and pem.key_der(key.public_key()) == pem.key_der(old.public_key())
+        and _has_certificates(files.cacert, issued.server_cas)
+        and (not has_days or abs(period - new_period) < timedelta(hours=12))
+    )
+    is_current = old.not_valid_before_utc <= now < pem.expiry(old) - min(WARNING_PERIOD, period / 3)
+    return old if is_equivalent and is_current else None
+
+
 def write_client_files(files: ClientFiles, issued: ClientCertificate) -> None:
     """Write all files or none, and replace none. A CA file that has the same certificates is used as it is."""
     contents = {files.key: issued.pair.key_pem, files.cert: issued.pair.certificate_pem}
@@ -151,6 +179,7 @@ def write_client_files(files: ClientFiles, issued: ClientCertificate) -> None:
                     os.fchmod(file.fileno(), PUBLIC_FILE)
             on_failure.callback(os.unlink, path)
         on_failure.pop_all()
+    mark_changed()
 
 
 def _has_certificates(path: str, certificates: Sequence[x509.Certificate]) -> bool:

@@ -23,6 +23,7 @@ from functools import partial
 from pkgutil import resolve_name
 from typing import Any, Final, TypeVar
 
+from balsad.balsadm.base.change_tracking import mark_changed
 from balsad.balsadm.base.journal import (
     BASELINE,
     CHANGED_MEMBERS,
@@ -287,6 +288,7 @@ class Runner:
             progress = [Note(f"abandon.{states[step_id]}", {"step": line}) for step_id, line in lines.items()]
             output.show(Report(situation=progress))
             self.confirm([output.text("step.abandon", id=journal.id)])
+            mark_changed()
             abandon.abandon(cluster, journal, hosts)
         record_progress(self.session, cluster)
         self._claim(journal).close(has_succeeded=False)
@@ -343,6 +345,7 @@ class Runner:
         """Run the remaining steps, each after a check of the lock and the quorum gate, and verify the result."""
         journal, output = operation.journal, self.output
         interrupted = set(journal.begun)
+        mark_changed()
 
         def pass_gate(disruption: Disruption) -> list[MemberStatus]:
             cluster_lock.require_held()
@@ -470,6 +473,7 @@ def run_action(session: ClusterSession, action: Action, interrupted: Journal | N
     cluster_lock = lock.ClusterLock(cluster, Owner.of(interrupted) if interrupted else Owner.unique())
     try:
         lock.acquire(cluster_lock, action.hosts)
+        mark_changed()
         action.do(cluster)
         with cluster.reconnected() as fresh:
             action.verify(fresh)

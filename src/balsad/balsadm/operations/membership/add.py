@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
@@ -30,6 +31,7 @@ from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.model.release import numbers
 from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import links
@@ -103,10 +105,15 @@ class AddPlan:
 
 def plan_add(
     session: ClusterSession, output: Reporter, cluster: ClusterClient, journal: Journal, request: AddRequest
-) -> AddPlan:
-    """Check the cluster and the new host, and plan the installation. Changes nothing. Raises Problem."""
+) -> AddPlan | None:
+    """Check the cluster and the new host, and plan the installation; None if the member is there already.
+
+    Changes nothing. Raises Problem.
+    """
     members = session.probe()
-    if any(member.name == request.name for member in members):
+    if existing := next((member for member in members if member.name == request.name), None):
+        if _is_as_requested(session, existing, request):
+            return None
         raise Problem("member-exists", code=REFUSED, name=request.name).suggest(balsadm("status"))
     require_healthy(members, "membership-unhealthy")
     require_reachable_peer_urls(members)
@@ -142,6 +149,17 @@ def plan_add(
         timeout_s=request.timeout_s,
         voters=len(members) + 1,
     )
+
+
+def _is_as_requested(session: ClusterSession, member: MemberStatus, request: AddRequest) -> bool:
+    """Whether the member is a healthy voter at the requested address, on the requested host."""
+    has_address = request.address in map(host_of, member.member.peerURLs)
+    # With --address, only the cluster file knows the host.
+    known_ssh = session.connection.host_settings(member.name).get("ssh", "")
+    has_host = SshAddress.parse(request.ssh).host in (request.address, ssh_to(request.address)) or (
+        bool(known_ssh) and SshAddress.parse(request.ssh).host == SshAddress.parse(known_ssh).host
+    )
+    return has_address and has_host and member.is_healthy and not member.member.isLearner
 
 
 def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], stamp: str) -> str:

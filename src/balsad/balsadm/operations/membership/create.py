@@ -88,6 +88,16 @@ class CreatePlan:
             settings["hosts"] = hosts
         return settings
 
+    def is_recorded_as(self, saved: config.KnownCluster) -> bool:
+        """Whether this entry has the plan's hosts and TLS files. It gets its ID only when the creation is complete."""
+        settings, hosts = self.settings, saved.settings.get("hosts", {})
+        return (
+            bool(saved.text("id"))
+            and set(saved.endpoints) == set(settings["endpoints"])
+            and all(saved.text(name) == settings[name] for name in ("cacert", "cert", "key"))
+            and all(cluster_file_keys(host).items() <= hosts.get(host.name, {}).items() for host in self.hosts)
+        )
+
     def connection(self, *, has_certificates: bool) -> Connection:
         """Return the connection to the new cluster. Without `has_certificates`, it names no TLS files."""
         settings = self.settings

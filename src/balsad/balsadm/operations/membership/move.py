@@ -82,13 +82,18 @@ class MovePlan:
 
 def plan_move(
     session: ClusterSession, output: Reporter, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
-) -> MovePlan:
-    """Plan the settings and certificates that give the member `name` this address. Changes nothing. Raises Problem."""
+) -> MovePlan | None:
+    """Plan the settings and certificates that give the member `name` this address; None if it is healthy there.
+
+    Changes nothing. Raises Problem.
+    """
     members = probe_after_election(session)
     member = select_member(members, name)
     others = [other for other in members if other is not member]
-    _require_movable(member, others)
     old_host = addresses.host_of(member.member.peerURLs[0])
+    if old_host == address and member.is_healthy:
+        return None
+    _require_movable(member, others)
     if old_host == address:
         raise Problem("same-address", code=REFUSED, name=member.name, address=address)
     urls = (

@@ -15,6 +15,7 @@ TEXTS: Final[dict[str, str]] = {
     "example.certs issue": "balsadm certs issue prometheus --to-dir ./certs",
     "flag.certs issue.to-dir": "Directory for NAME.pem, NAME-key.pem and ca.pem (default: the current one)",
     "flag.certs issue.days": "Validity in days (default: 365)",
+    "certs.already-issued": "{name} already has a matching certificate and key. Nothing was changed.",
     "certs.issued": "The certificate for {name} is valid until {date}. If authentication is enabled, it logs in as the user {name}.",
     "problem.peer-port-open": "The certificate of {name} would also be accepted at the peer port of {members}, where no role applies. Close that port first.",
     "finding.peer-port-open": "Any client's certificate is accepted at the peer port of {members}, where no role applies, and gives access to all data. ¶To accept only the members' certificates there:",

@@ -22,6 +22,8 @@ TEXTS: Final[dict[str, str]] = {
     "help.cluster show": "Show a cluster's settings, with secrets masked",
     "help.cluster remove": "Remove a cluster from the cluster file; its members and backups are not changed",
     "example.cluster remove": "balsadm cluster remove staging",
+    "cluster.already-added": "The cluster {name} is already in {path} with these settings. Nothing was changed.",
+    "cluster.already-removed": "The cluster {name} has already been removed. Nothing was changed.",
     "cluster.removed": "Removed the cluster {name} from {path}. A copy of its settings is in {copy}.",
     "problem.cluster-in-other-file": "{path} also defines {name}. Run this command again to remove that definition too.",
     "problem.cluster-has-job": "A service on this machine backs up {name}, and would fail without its settings. Nothing was changed. ¶First run: {command}",

@@ -15,6 +15,7 @@ TEXTS: Final[dict[str, str]] = {
     "example.certs issue": "balsadm certs issue prometheus --to-dir ./certs",
     "flag.certs issue.to-dir": "存放 NAME.pem、NAME-key.pem 和 ca.pem 的目录（默认：当前目录）",
     "flag.certs issue.days": "有效期天数（默认：365）",
+    "certs.already-issued": "{name} 已有匹配的证书和密钥。未做任何更改。",
     "certs.issued": "{name} 的证书有效期至 {date}。如果启用了认证，它将以用户 {name} 的身份登录。",
     "problem.peer-port-open": "{members} 的 peer 端口也会接受 {name} 的证书，而该端口不受角色限制。请先关闭该端口对客户端的访问。",
     "finding.peer-port-open": "{members} 的 peer 端口接受任何客户端的证书，而该端口不受角色限制，可以访问全部数据。¶让该端口只接受成员的证书：",

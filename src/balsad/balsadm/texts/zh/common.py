@@ -22,6 +22,8 @@ TEXTS: Final[dict[str, str]] = {
     "help.cluster show": "显示集群的配置（隐藏敏感信息）",
     "help.cluster remove": "从集群文件中删除一个集群；不改动其成员和备份",
     "example.cluster remove": "balsadm cluster remove staging",
+    "cluster.already-added": "集群 {name} 已以相同设置保存在 {path} 中。未做任何更改。",
+    "cluster.already-removed": "集群 {name} 已被删除。未做任何更改。",
     "cluster.removed": "已从 {path} 中删除集群 {name}。其设置的副本保存在 {copy}。",
     "problem.cluster-in-other-file": "{path} 中也定义了 {name}。再次运行此命令可将该定义一并删除。",
     "problem.cluster-has-job": "本机上有服务在备份 {name}，缺少其设置会导致该服务失败。未做任何更改。¶请先运行：{command}",

@@ -3,10 +3,13 @@
 import shutil
 import stat
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import Problem
@@ -14,7 +17,12 @@ from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.doctor.peer_port import with_peer_port_finding
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.operations.certs.client_certificate import ClientFiles, issue_client_certificate, write_client_files
+from balsad.balsadm.operations.certs.client_certificate import (
+    ClientFiles,
+    find_equivalent,
+    issue_client_certificate,
+    write_client_files,
+)
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
 from balsad.base.tls import generate
 from tests.kit.balsadm.surveys import survey
@@ -66,6 +74,34 @@ def test_no_file_is_replaced_and_the_ca_file_is_shared(tmp_path):
     with pytest.raises(Problem, match="client-files-exist"):
         write_client_files(ClientFiles.of(str(directory), "app"), issue(cluster, "app"))
     assert {path: path.read_bytes() for path in directory.iterdir()} == before
+
+
+def test_only_a_complete_and_current_certificate_of_the_same_ca_is_kept(tmp_path):
+    cluster, files = inventory(tmp_path), ClientFiles.of(str(tmp_path / "out"), "app")
+    first, new = issue(cluster, "app"), issue(cluster, "app")
+    write_client_files(files, first)
+    shorter = issue_client_certificate(cluster, "app", 7, (), has_roles=False)
+
+    assert find_equivalent(files, new, has_days=True) == first.pair.certificate
+    assert find_equivalent(files, shorter, has_days=True) is None
+    assert find_equivalent(files, issue(cluster, "other"), has_days=False) is None
+    assert find_equivalent(files, replace(new, issuer=CLIENTS_ONLY.certificate), has_days=False) is None
+    assert find_equivalent(files, replace(new, server_cas=[CLIENTS_ONLY.certificate]), has_days=False) is None
+    for key in (new.pair.key_pem, b""):
+        Path(files.key).write_bytes(key)
+        assert find_equivalent(files, new, has_days=False) is None
+
+
+@pytest.mark.parametrize(("days_left", "is_kept"), [(40, True), (20, False)])
+def test_a_certificate_near_its_expiry_is_not_kept(tmp_path, days_left, is_kept):
+    files, issued = ClientFiles.of(str(tmp_path / "out"), "app"), issue(inventory(tmp_path), "app")
+    now, new = datetime.now(UTC), issued.pair.certificate
+    period = (now - timedelta(days=300), now + timedelta(days=days_left))
+    builder = x509.CertificateBuilder(new.issuer, new.subject, new.public_key(), 1, *period, list(new.extensions))
+    old = generate.KeyPair(builder.sign(SHARED.key, hashes.SHA256()), issued.pair.key)
+    write_client_files(files, replace(issued, pair=old))
+
+    assert (find_equivalent(files, issued, has_days=False) is not None) == is_kept
 
 
 def test_a_name_that_the_peer_port_accepts_is_refused(tmp_path):
