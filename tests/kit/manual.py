@@ -11,6 +11,10 @@ def shell_blocks(page):
     return re.findall(r"```(?:console|sh)\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
 
 
+def yaml_blocks(page):
+    return re.findall(r"```yaml\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+
+
 def commands(page):
     """The balsadm commands of a page, without prompts and comments."""
     lines = "".join(shell_blocks(page)).replace("\\\n", "").splitlines()

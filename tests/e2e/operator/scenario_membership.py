@@ -5,6 +5,9 @@ The scenarios of scenario_lifecycle.py can be chained with these.
 
 from __future__ import annotations
 
+import json
+import os
+import re
 import shutil
 import subprocess
 import sys
@@ -18,11 +21,13 @@ from tests.e2e.operator import scenario_lifecycle
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios, server_command
+from tests.kit.manual import yaml_blocks
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
 # By the first scenario: the numbers of installed members and of empty hosts.
 HOSTS = {
     "create": (0, 3),
+    "playbook": (0, 3),
     "grow_and_shrink": (1, 4),
     "grow_and_shrink_killed": (1, 4),
     "add_and_remove": (1, 1),
@@ -106,7 +111,14 @@ def add_and_remove(cluster: TlsCluster) -> None:
     cluster.hosts[0].run(f"{install} && systemctl enable etcd")
     with cluster.load():
         add(cluster)
-        assert cluster.hosts[1].run("systemctl is-enabled etcd", check=False) == "enabled\n"
+        new, name = cluster.hosts[1], cluster.name(cluster.hosts[1])
+        assert new.run("systemctl is-enabled etcd", check=False) == "enabled\n"
+        for command in (("add", name, "--host", new.address), ("move", name, "--to", new.address)):
+            again = cluster.balsadm("member", *command, "--yes")
+            assert (again["changed"], again["result"]["member"]) == (False, name)
+        other = cluster.hosts[0].address
+        for flags in (("--host", other), ("--host", other, "--address", new.address)):
+            assert "member-exists" in finding_ids(cluster.balsadm("member", "add", name, *flags, "--yes", code=3))
         remove(cluster, cluster.hosts[0])
     assert_settled(cluster)
 
@@ -447,7 +459,7 @@ def create(cluster: TlsCluster) -> None:
     assert "file-replaced" in finding_ids(cluster.balsadm(*command, "--dry-run"))
     pki = Path(cluster.kill_at_each_step(*command)["result"]["pki"])
     cluster.local = {"cacert": pki / "ca.pem", "cert": pki / "client.pem", "key": pki / "client-key.pem"}
-    assert "cluster-is-known" in finding_ids(cluster.balsadm(*command, "--yes", code=3))
+    assert not cluster.balsadm(*command, "--yes")["changed"]
     assert "host-has-server" in finding_ids(cluster.balsadm(*command[:2], "other", *command[3:], "--yes", code=3))
     with cluster.load():
         add(cluster)
@@ -468,6 +480,52 @@ def create(cluster: TlsCluster) -> None:
     for host in cluster.hosts:
         client, peer = (subprocess.run([*curl, f"https://{host.address}:{port}/version"]) for port in (2379, 2380))
         assert client.returncode == 0 and peer.returncode != 0
+
+
+def playbook(cluster: TlsCluster) -> None:
+    """The manual's playbook runs twice. Then a request that differs from the cluster is refused."""
+    directory, hosts, programs = cluster.directory, cluster.spares, Path(sys.executable).parent
+    cluster.hosts, cluster.spares = hosts, []
+    (directory / "etcd.yml").write_text(yaml_blocks("guides/membership.md")[0])
+    addresses, archive = ",".join(host.address for host in hosts), str(release(cluster))
+    environment = os.environ | {
+        "PATH": f"{programs}:{os.environ['PATH']}",
+        "ANSIBLE_HOME": str(directory / "ansible"),
+        "ANSIBLE_REMOTE_TEMP": str(directory / "ansible"),
+        "LC_ALL": "C.UTF-8",
+    }
+
+    def changes() -> list[str]:
+        command = ["ansible-playbook", "etcd.yml", "-e", json.dumps({"members": addresses, "release": archive})]
+        done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
+        print(done.stdout, done.stderr, flush=True)
+        assert done.returncode == 0
+        return re.findall(r"^(ok|changed): ", done.stdout, re.MULTILINE)
+
+    def state() -> object:
+        files = [directory / "clusters.toml", *directory.glob("app/*"), *directory.glob("pki/prod/*")]
+        return cluster.pids(), {path: path.read_bytes() for path in files}
+
+    assert changes() == ["changed", "changed", "ok", "changed"]
+    before = state()
+    with cluster.changed_files() as changed:
+        assert changes() == ["ok"] * 4
+    assert not any(changed), changed
+    assert state() == before
+
+    def refusal(members: str, program: str) -> set[str]:
+        output = cluster.balsadm("cluster", "create", "prod", "--hosts", members, "--release", program, "--yes", code=3)
+        assert not output["changed"]
+        return set(finding_ids(output))
+
+    assert "cluster-is-known" in refusal(hosts[0].address, archive)
+    assert "cluster-is-known" in refusal(f"other={addresses}", archive)
+    assert "create-other-release" in refusal(addresses, server_command("3.5.1")[0])
+    pki = directory / "pki/prod"
+    cluster.local = {"cacert": pki / "ca.pem", "cert": pki / "client.pem", "key": pki / "client-key.pem"}
+    cluster.hosts = hosts[:-1]
+    hosts[-1].run("systemctl stop etcd")
+    assert "repeat-unhealthy" in refusal(addresses, archive)
 
 
 if __name__ == "__main__":

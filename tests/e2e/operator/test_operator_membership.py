@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.kit.hosts.tls_cluster import play, server_command
+from tests.kit.manual import yaml_blocks
 from tests.kit.processes.variants import soak
 
 SCENARIOS = "tests.e2e.operator.scenario_membership"
@@ -15,6 +17,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 def test_a_single_member_is_replaced_by_one_on_a_new_host(tmp_path: Path) -> None:
     play(SCENARIOS, "add_and_remove", tmp_path)
+
+
+def test_the_second_run_of_the_manuals_playbook_changes_nothing(tmp_path: Path) -> None:
+    if not Path(sys.executable).with_name("ansible-playbook").exists():
+        pytest.skip("Ansible is not installed: pip install ansible-core")
+    assert yaml_blocks("guides/membership.md") == yaml_blocks("guides/membership.zh.md")
+    if server_command("3.5") == server_command("3.5.1"):
+        pytest.skip("a second release of etcd is not built (needs Go)")
+    play(SCENARIOS, "playbook", tmp_path)
 
 
 def test_a_host_whose_etcd_fails_to_join_is_added(tmp_path: Path) -> None:
