@@ -4,7 +4,7 @@ A cluster that has started empty soon passes any recorded revision, so that numb
 the first keys in order. The first row that applies shows whether a member continues the history that it was taken from:
 
     the member                                                               its history is
-    has more new revisions than log entries                                  unknown: a restore has raised its revision
+    has more new revisions than log entries, or half a billion               unknown: a restore has raised its revision
     can still read the sample's revision                                     the same if the keys there are the same
     runs on a restore, whose log is shorter than its revision                unknown: a restore may return any key
     has a key that is older than the sample, and that the sample must have   another
@@ -23,6 +23,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.client.messages import KeyValue, RangeResponse, StatusResponse
 from balsad.errors import CompactedError
 
@@ -94,10 +95,15 @@ def contradicts_after_compaction(sample: KeySample, present: Sequence[KeyValue],
     return not has_survivor and (status.raftTerm < sample.term or status.raftIndex < sample.index)
 
 
+def was_raised(sample: KeySample, status: StatusResponse) -> bool:
+    """Whether a restore has raised the revision. One by balsadm raises the index too, but skips half a billion."""
+    return status.header.revision - sample.revision > min(status.raftIndex, REVISIONS_AHEAD // 2)
+
+
 async def has_other_history(client: Client, member: MemberStatus, sample: KeySample) -> bool:
     """Whether a member is known not to continue the sample's history. Raises RequestError."""
     assert member.status is not None
-    if member.revision - sample.revision > member.status.raftIndex:
+    if was_raised(sample, member.status):
         return False
     try:
         page = await _read_first_keys(client, member, sample.revision, sample.limit)

@@ -12,6 +12,9 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Final
 
+REVISIONS_AHEAD: Final = 1_000_000_000
+"""By how much a rebuild or a restore raises the revision."""
+
 LAG_ENTRIES_MAX: Final = 5000
 """etcd itself rejects new requests when this many committed entries are not applied yet."""
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsad.balsadm.cluster.key_sample import contradicts_after_compaction, sample_of
+from balsad.balsadm.cluster.key_sample import contradicts_after_compaction, sample_of, was_raised
 from balsad.client.messages import KeyValue, RangeResponse, ResponseHeader, StatusResponse
 
 
@@ -38,3 +38,9 @@ def sample(count):
 )
 def test_only_what_no_client_can_cause_counts_as_another_history(count, present, now, is_other):
     assert contradicts_after_compaction(sample(count), present, now) is is_other
+
+
+def test_a_restore_is_recognized_by_its_revision_also_if_it_has_raised_the_index():
+    assert was_raised(sample(3), status(revision=1_000_000_050, index=2_000_000_009))
+    assert was_raised(sample(3), status(revision=100_050, index=9))
+    assert not was_raised(sample(3), status(revision=100_050, index=100_900))

@@ -29,6 +29,7 @@ from typing import Final
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.history.opening.verifier import trim
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
@@ -39,7 +40,6 @@ from balsad.balsadm.hosts.rebuild_record import RebuildRecord
 from balsad.balsadm.operations.member_data.db_metadata import lock_leases
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.member_files.remote_db import applied_index
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.base.go.errors import reason
 from balsad.client.messages import KeyValue
 from balsad.server.env.protocols import Disk

@@ -22,11 +22,11 @@ from enum import StrEnum
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rebuild_record import RebuildRecord
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 
 

@@ -26,7 +26,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, Health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_origin import SettledRecord, parse_record
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -52,7 +52,6 @@ from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.client.messages import Member
 

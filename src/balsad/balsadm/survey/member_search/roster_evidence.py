@@ -15,9 +15,9 @@ from typing import NamedTuple
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.data_position import DataPosition
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 
 
 @dataclass(frozen=True, slots=True)

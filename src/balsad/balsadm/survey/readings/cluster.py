@@ -23,8 +23,8 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
-from balsad.balsadm.cluster.verdict import ClusterState, Health
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD, DataCopy
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, ClusterState, Health
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import (
     DataState,
     ForeignServer,

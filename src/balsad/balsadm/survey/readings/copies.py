@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from balsad.balsadm.hosts.data_origin import DataOrigin
     from balsad.balsadm.survey.member_files.data_position import DataPosition
 
-REVISIONS_AHEAD: Final = 1_000_000_000
-"""By how much a rebuild or a restore raises the revision."""
 UNKNOWN_REVISION: Final = 0
 """Real revisions start at 1, so a copy with this one ranks below them all. JSON output has it too."""
 

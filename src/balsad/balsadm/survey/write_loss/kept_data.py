@@ -17,13 +17,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import replace
 
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     covers_every_quorum,
     newest_log,
 )
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, Loss, LossKind
 
 

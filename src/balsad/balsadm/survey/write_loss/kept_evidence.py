@@ -24,6 +24,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.placement import lacks_log
@@ -34,7 +35,6 @@ from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.errors import PermissionDeniedError, UserEmptyError

@@ -28,7 +28,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, quorum_of
 from balsad.balsadm.hosts.detection import with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -45,7 +45,6 @@ from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.table.actions import MoveToAddress
 
 

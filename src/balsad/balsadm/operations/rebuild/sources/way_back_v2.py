@@ -21,6 +21,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import login_of
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.v2_api import V2Api, V2Error, V2Key
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.history.writing import patroni
 from balsad.balsadm.history.writing.lease_rule import Holder, LeaseVerdict
@@ -30,7 +31,6 @@ from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch
 from balsad.balsadm.operations.rebuild.sources.v2_data import read_member_v2
-from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.base.go.timestamps import NS
 from balsad.server.auth.passwords import SALT_BYTES, hash_password, new_salt
 from balsad.server.v2store.access import ROOT, User
