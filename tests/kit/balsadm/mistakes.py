@@ -259,6 +259,6 @@ MISTAKES |= {
 
 NEED_THE_OPERATOR = {
     *("unknown_name", "neighbours_address", "no_names", "firewall", "all_firewalls"),
-    *("other_ca", "a_ca_for_each", "wrong_key", "misspelled_list", "added_with_wrong_port"),
+    *("other_ca", "a_ca_for_each", "wrong_key", "misspelled_list", "added_with_wrong_port", "lone_public_unit"),
 }
 """balsadm edits no DNS and no firewall, and does not choose between two answers."""

@@ -259,6 +259,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`recover member`, or `member remove` if it is not needed",
         ),
         TableRule(
+            blockers.unusable_certificates,
+            (Id.CERTIFICATES,),
+            "The certificate of a serving member lacks a usage",
+            "`certs renew`",
+        ),
+        TableRule(
             members.zombies,
             (Id.ZOMBIE,),
             "A removed member is listed again",

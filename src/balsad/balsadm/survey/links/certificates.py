@@ -107,7 +107,7 @@ def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[Broken
             yield node.broken(Cause.CA_FILE, ca_setting, other=peer.place, **facts)
         elif prefix and _lacks_ca_file(node) and _chain(peer, ca_setting):
             facts = {"variant": "unset", "ca_file": _path(peer, ca_setting)}
-            has_same_ca = _chain(node, "trusted-ca-file") == _chain(peer, ca_setting)
+            has_same_ca = _keys(_chain(node, "trusted-ca-file")) == _keys(_chain(peer, ca_setting))
             correction = {ca_setting: node.value("trusted-ca-file") or ""} if has_same_ca else None
             yield node.broken(Cause.CA_FILE, ca_setting, correction, other=peer.place, **facts)
 
@@ -116,6 +116,10 @@ def _distrust(node: Node, peers: Sequence[Node], prefix: str) -> Iterator[Broken
         if all(peer.value(ca_setting) == "" for peer in peers):
             issuer = _chain(node, "peer-cert-file")[0].issuer.rfc4514_string()
             yield node.broken(Cause.CA_FILE, ca_setting, issuer=issuer, variant="nowhere")
+
+
+def _keys(chain: Chain) -> set[bytes]:
+    return {pem.key_der(certificate.public_key()) for certificate in chain}
 
 
 def _lacks_ca_file(node: Node) -> bool:

@@ -6,6 +6,7 @@
     skipping_members       a member was started without its WAL          stop it
     host_obstacles         a host shows a cause, such as a wrong URL     the command for that cause
     invalid_certificates   one has expired, or lacks an address          `certs renew`
+    unusable_certificates  a serving member's lacks a usage               `certs renew`
     stopped_members        members with data are stopped or hung         start them, in a safe order
     running_members        a member runs, but does not serve             a command that shows why
 
@@ -95,8 +96,15 @@ def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Seque
     """Adapt the advice for a broken URL to its cause and to the state of the cluster. `variant` selects the text."""
     if link.is_renewable:  # a new certificate corrects the fault
         renewal = RenewCertificates(case.facts.has_expired_ca)
-        if case.facts.has_no_data:  # a renewal waits for the members, which may need more than that
-            return replace(situation, command=renewal.line).with_facts(variant="renew")
+        # A renewal waits for the members. Without data, they may need more than that, or be about to found a cluster.
+        if case.facts.has_no_data and not (case.answers.is_new and case.facts.is_unformed):
+            situation = replace(situation, command=renewal.line).with_facts(variant="renew")
+            if case.facts.is_unformed and members and all(member.host.is_running for member in case.facts.members):
+                situation = replace(
+                    situation, command=recover_with("--new-cluster"), otherwise=recover_with("--from", "FILE")
+                )
+                return situation.with_facts(variant="renew-new")
+            return situation
         return repaired_by(renewal, SituationId.CERTIFICATES, *situation.members, variant="link")
     # A link with a `test` has a command that shows the fault, which the operator must then correct.
     if link.test:
@@ -147,6 +155,15 @@ def invalid_certificates(case: Case) -> Iterator[Situation]:
         yield offered(renewal, SituationId.CERTIFICATES, *names_of(affected)).with_facts(variant="early")
     else:
         yield repaired_by(renewal, SituationId.CERTIFICATES, *names_of(affected))
+
+
+def unusable_certificates(case: Case) -> Iterator[Situation]:
+    """Renew a certificate with which a serving member cannot dial its peers. It would fail as their leader."""
+    links = [obstacle.link for obstacle in case.facts.broken_links if obstacle.link is not None]
+    if names := [link.member for link in links if link.cause is Cause.CERTIFICATE_USAGE]:
+        yield repaired_by(
+            RenewCertificates(case.facts.has_expired_ca), SituationId.CERTIFICATES, *names, variant="link"
+        )
 
 
 def _has_invalid_certificate(case: Case, unconnected: Sequence[MemberFacts]) -> bool:

@@ -72,6 +72,8 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.blocked.new": "If it has had data, start nothing. Mount its disk, or restore a snapshot: {command}",
     "situation.blocked.test": "Correct that before any repair of data. ¶To test it:",
     "situation.blocked.renew": "¶Replace the certificate, or renew it with your CA's key:",
+    "situation.blocked.renew-new": "¶If this is a new cluster that has never had data, replace the certificates, or renew them with your CA's key:",
+    "otherwise.blocked.renew-new": "If it has had data, name a snapshot file: {command}",
     "situation.blocked.add-again": "If the listed URL is right, correct the settings and start it. ¶If it is wrong, add the member again:",
     "situation.blocked.awaited": "The cluster serves again once {members:and} {members:has|have} joined. ¶Correct that, and then run:",
     "otherwise.blocked.awaited": "If it was added by mistake or with a wrong URL, rebuild the cluster without it: {command}",

@@ -72,6 +72,8 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.blocked.new": "如果它曾有数据，请不要启动任何成员，而应挂载其磁盘或恢复快照：{command}",
     "situation.blocked.test": "在修复任何数据之前，请先更正该问题。¶测试方法：",
     "situation.blocked.renew": "¶请替换该证书，或使用 CA 的私钥续期：",
+    "situation.blocked.renew-new": "¶如果这是从未有过数据的新集群，请更换证书，或用 CA 私钥续期：",
+    "otherwise.blocked.renew-new": "如果它曾有数据，请指定快照文件：{command}",
     "situation.blocked.add-again": "如果登记的 URL 正确，请更正设置并启动它。¶如果有误，请重新添加该成员：",
     "situation.blocked.awaited": "{members:and} 加入后，集群即可恢复服务。¶请更正该问题，然后运行：",
     "otherwise.blocked.awaited": "如果是误加的，或添加时 URL 有误，请重建不含它的集群：{command}",
