@@ -51,6 +51,7 @@ nav:
       - guides/web-ui.md
   - Maintain:
       - guides/certificates.md
+      - guides/secure.md
       - guides/membership.md
       - guides/change-addresses.md
       - guides/rolling-restart.md

@@ -150,6 +150,11 @@ class Client:
             self.channel.login.fetch = self._fetch_token
             self.channel.login.is_first_due = True
 
+    @property
+    def has_tls(self) -> bool:
+        """Whether it was given a TLS context."""
+        return self._tls is not None
+
     def _may_use(self, endpoint: str) -> bool:
         return not (self._requires_tls and Endpoint(endpoint).secure is False)
 

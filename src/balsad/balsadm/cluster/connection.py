@@ -160,6 +160,13 @@ class Connection:
         """With --listen-client-http-urls, a member's client URL serves only gRPC."""
         return self.host_settings(member).get("metrics-url") or endpoint
 
+    def with_files(self, files: Mapping[str, str]) -> Connection:
+        """Add the TLS files that the connection lacks. A certificate and its key are taken only together."""
+        if not files:
+            return self
+        cert, key = (self.cert, self.key) if self.cert or self.key else (files["cert"], files["key"])
+        return replace(self, cacert=self.cacert or files["cacert"], cert=cert, key=key)
+
     def of_user(self, user: str, password: str) -> Connection:
         return replace(self, user=user, password=password)
 

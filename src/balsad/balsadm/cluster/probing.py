@@ -60,7 +60,8 @@ async def probe_member(client: Client, member: Member, cluster_id: int, timeout_
     A loopback URL beside others counts only if the member itself responds there: this may not be its host.
     """
     result = Probed(Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL), error="-")
-    urls = routes.member_urls(member.clientURLs)
+    # Of both kinds of URL, as during `secure`, the one that fits the client comes first.
+    urls = routes.member_urls(sorted(member.clientURLs, key=lambda url: url.startswith("https") != client.has_tls))
     for endpoint in urls:
         probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
         if probed.is_broken:

@@ -11,7 +11,7 @@ from typing import Final
 
 from balsad.balsadm.guard.outage_probe import OutageProbe
 from balsad.balsadm.invocation.context import Context, SilentContext
-from balsad.balsadm.invocation.following import follow_cluster
+from balsad.balsadm.invocation.following import follow_cluster, follow_to_tls
 
 _INTERVAL_S: Final = 5.0
 _INTERVAL_S_MAX: Final = 30.0
@@ -25,6 +25,10 @@ def keep_following(context: Context, probe: OutageProbe, stop: threading.Event) 
         if probe.misses_cluster:
             with closing(SilentContext(context)) as silent:
                 follow_cluster(silent, silent.session.connection)
+            interval_s = min(interval_s + 1, _INTERVAL_S_MAX)
+        elif probe.has_unused_tls:
+            with closing(SilentContext(context)) as silent:
+                follow_to_tls(silent, silent.session.connection)
             interval_s = min(interval_s + 1, _INTERVAL_S_MAX)
         else:
             interval_s = _INTERVAL_S

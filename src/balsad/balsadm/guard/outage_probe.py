@@ -33,6 +33,8 @@ class OutageProbe:
         self._has_started_check = False
         self.misses_cluster = False
         """Whether the last probe has failed, or was answered by another cluster than the recorded one."""
+        self.has_unused_tls = False
+        """Whether the members serve TLS, and the guard has no files for it."""
 
     @property
     def interval_s(self) -> float:
@@ -75,6 +77,7 @@ class OutageProbe:
             if (cluster_id := session.call(_writable_cluster(session.client))) is not None:
                 self._failing_since, self._has_started_check = None, False
                 self.misses_cluster = bool(cluster_id) and session.recorded_id not in ("", cluster_id)
+                self.has_unused_tls = not session.client.has_tls and session.call(_serves_tls(session.client))
                 return None
         self.misses_cluster = True
         self.close()  # A new session also reloads the certificates.
@@ -98,6 +101,13 @@ async def _writable_cluster(client: Client) -> str | None:
     if status is None or any("NOSPACE" in error for error in status.errors):
         return None
     return f"{status.header.cluster_id:x}"
+
+
+async def _serves_tls(client: Client) -> bool:
+    with suppress(RequestError):
+        listed = await client.cluster.members(linearizable=False, timeout=_TIMEOUT_S)
+        return all(any(url.startswith("https://") for url in member.clientURLs) for member in listed.members)
+    return False
 
 
 async def _status_with_leader(client: Client) -> StatusResponse | None:

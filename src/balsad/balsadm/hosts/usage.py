@@ -50,6 +50,8 @@ class SocketTable:
     open: Mapping[str, Socket]
     closed: Mapping[str, Socket] = field(default_factory=dict)
     """Those that ended in the CLOSED_WINDOW_S before."""
+    own: frozenset[str] = frozenset()
+    """The connections of the process to itself, which the other fields lack."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,10 +162,9 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
     report = UsageReport(is_running=True, usage=usage, throttled_s=throttled_s, cost_s=cost_s)
     if not text["listing"].endswith("works"):
         return replace(report, sockets_error=text["listing"].partition("\n")[0])
-    own = set(map(socket_name, text["own"].split()))  # the connections of the process to itself
-    return replace(
-        report, sockets=SocketTable(open=_sockets(text["sockets"], own), closed=_sockets(text["closed"], own))
-    )
+    own = frozenset(map(socket_name, text["own"].split()))
+    sockets = SocketTable(open=_sockets(text["sockets"], own), closed=_sockets(text["closed"], own), own=own)
+    return replace(report, sockets=sockets)
 
 
 def _cpus(ranges: str) -> set[int]:
@@ -269,7 +270,7 @@ def socket_name(place: str) -> str:
     return f"{address.partition('%')[0].strip('[]').removeprefix('::ffff:')}:{port}"
 
 
-def _sockets(text: str, own: set[str]) -> dict[str, Socket]:
+def _sockets(text: str, own: frozenset[str]) -> dict[str, Socket]:
     """Parse the connections by client, without those in `own`."""
     rows = re.findall(r"(?m)^(\S+:\d+) (\d+) (\d+) (\d+) (\d+)$", text)
     sockets = {socket_name(place): Socket(*map(int, counters)) for place, *counters in rows}

@@ -30,7 +30,7 @@ _NAME_THE_MEMBERS: Final = ("recover", "restore", "doctor", "status")
 """These commands name the members themselves, so how the cluster was found is only a detail of their output."""
 _FOLLOW_THE_CLUSTER: Final = (
     *("balsadm", "status", "doctor", "top", "ui", "recover", "restore", "rollback", "k8s delete", "k8s undo"),
-    *("member", "restart", "upgrade", "certs", "protect", "backup run", "backup follow"),
+    *("member", "restart", "secure", "upgrade", "certs", "protect", "backup run", "backup follow"),
 )
 """The commands that compare the cluster with the cluster file. The guard follows it in a thread of its own."""
 

@@ -18,7 +18,6 @@ import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -29,9 +28,9 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.client_files import borrow_files, client_files
 from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
-from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.local_clusters import (
     InstalledMember,
     find_installed,
@@ -44,7 +43,7 @@ from balsad.balsadm.hosts.model.installers import find_local_distribution
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.retirement import read_local_records
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
-from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
+from balsad.balsadm.hosts.transport.machine import machine_of, visiting
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.message import join_messages
@@ -64,7 +63,7 @@ def detect_cluster(given: Connection, texts: Texts, command: str) -> Connection:
     if distribution := find_local_distribution():
         installer, settings = distribution
         detected = Detected(member="etcd", source=installer.value)
-        return _with_files(replace(given, endpoints=settings.pop("endpoints"), detected=detected), settings)
+        return replace(given, endpoints=settings.pop("endpoints"), detected=detected).with_files(settings)
     try:
         members = find_installed()
     except Problem:  # balsad's image has no shell
@@ -131,7 +130,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
     connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=_local_members(members, stored))
-    return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+    return connection.with_files(client_files(first.server, machine_of(MemberHost(name=first.server.name))))
 
 
 def _first_client_urls(members: Sequence[KnownMember]) -> list[str]:
@@ -248,7 +247,7 @@ def borrow_certificates(given: Connection) -> Connection:
             with suppress(Problem, OSError):
                 host = configured_host("-", [url], given.host_settings(""))
                 if files := _files_of_member_at(url, host):
-                    return replace(_with_files(given, files), borrowed_from=host.ssh)
+                    return replace(given.with_files(files), borrowed_from=host.ssh)
     ATTENDANCE.note_refusals()
     return given
 
@@ -266,80 +265,32 @@ def _is_publicly_trusted(url: str) -> bool:
 
 
 def _files_of_member_at(url: str, host: MemberHost) -> dict[str, str]:
-    """The TLS files with which a client reaches the member at `url`; empty if they are not found.
-
-    Another host's files are held in the memory of this process, and its key only if the member requires one.
-    """
-    machine = machine_of(host).without_data()
+    """The TLS files with which a client reaches the member at `url`; empty if they are not found."""
     servers = [member.server for member in find_installed(host)]
     named = [server for server in servers if server.has_address([url]) or _listens_at(server, url)]
     # After a change of its host's address, a member's settings still have the old one.
     at_port = [server for server in servers if urlsplit(url).port in {urlsplit(own).port for own in server.endpoints}]
     if not named and len(at_port) != 1:
         return {}
-    server = (named or at_port)[0]
-    files = client_files(server, machine)
-    if not files or not host.ssh:
-        return files
-    if not server.flags.get("trusted-ca-file"):
-        files |= {"cert": "", "key": ""}
-    texts = {name: read_file(machine, path) for name, path in files.items() if path}
-    if not texts.get("cacert") or None in texts.values() or not hasattr(os, "memfd_create"):
-        return {}
-    return files | {name: _in_memory(name, text or "") for name, text in texts.items()}
-
-
-def _in_memory(name: str, text: str) -> str:
-    """A path that only this user can read, and that ends with this process."""
-    descriptor = os.memfd_create(name)
-    os.write(descriptor, text.encode())
-    return f"/proc/{os.getpid()}/fd/{descriptor}"
+    return borrow_files((named or at_port)[0], host)
 
 
 def _listens_at(server: EtcdServer, url: str) -> bool:
     return url.rstrip("/") in server.flags.get("listen-client-urls", "").split(",")
 
 
-def client_files(server: EtcdServer, machine: Machine) -> dict[str, str]:
-    """Return the paths `cacert`, `cert` and `key` with which a client reaches the server; empty without TLS.
-
-    The candidates are kubeadm's health check certificate, and the server's own, client and peer certificates. The first
-    one that a client may present is taken, or else the server's own.
-    """
-    if not any(url.startswith("https") for url in server.endpoints):
-        return {}
-    ca = server.path("trusted-ca-file") or server.path("peer-trusted-ca-file")
-    kubeadm = f"{os.path.dirname(ca)}/healthcheck-client"
-    pairs = [
-        (f"{kubeadm}.crt", f"{kubeadm}.key"),
-        *((server.path(f"{kind}cert-file"), server.path(f"{kind}key-file")) for kind in ("", "client-", "peer-")),
-    ]
-    if server.path("peer-trusted-ca-file") not in ("", ca):
-        pairs.pop()  # the client port does not trust the peers' CA
-    usable = (pair for pair in pairs if all(pair) and _is_for_clients(machine, pair[0]))
-    cert, key = next(usable, pairs[1])
-    return {"cacert": ca, "cert": cert, "key": key}
-
-
-def _is_for_clients(machine: Machine, path: str) -> bool:
-    """Whether the certificate at this path may be used for client authentication, and has not expired."""
-    try:
-        text = read_file(machine.without_data(), path)
-        from balsad.balsadm.base import pem
-    except Problem:
-        return False
-    except ImportError:  # without the extra `ops`
-        return text is not None
-    with suppress(ValueError, IndexError):
-        leaf = pem.parse(text or "")[0]
-        return pem.CLIENT_AUTH in pem.usages(leaf) and pem.expiry(leaf) > datetime.now(UTC)
-    return False
-
-
-def _with_files(connection: Connection, files: dict[str, str]) -> Connection:
-    """Add the TLS files that the connection lacks. A certificate and its key are taken only together."""
-    if not files:
-        return connection
-    has_pair = bool(connection.cert or connection.key)
-    cert, key = (connection.cert, connection.key) if has_pair else (files["cert"], files["key"])
-    return replace(connection, cacert=connection.cacert or files["cacert"], cert=cert, key=key)
+def with_local_tls(given: Connection) -> Connection | None:
+    """Switch plain endpoints to TLS if this machine's member serves it at one of them, as after `secure`."""
+    plain = [url if "://" in url else f"http://{url}" for url in given.endpoints]
+    if given.cacert or given.cert or not all(url.startswith("http://") for url in plain):
+        return None
+    endpoints = tuple(url.replace("http://", "https://", 1).rstrip("/") for url in plain)
+    with suppress(Problem):
+        for server in (member.server for member in find_installed()):
+            urls = {*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")}
+            # A peer URL changes only once all members serve TLS.
+            if not urls.isdisjoint(endpoints) and all(url.startswith("https://") for url in server.peer_urls):
+                files = client_files(server, machine_of(MemberHost(name=server.name)))
+                if files and all(os.access(path, os.R_OK) for path in files.values()):
+                    return replace(given, endpoints=endpoints).with_files(files)
+    return None

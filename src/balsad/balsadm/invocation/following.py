@@ -4,6 +4,7 @@
     a server responds with another ID                 it is followed if a host's record proves the succession
     only this machine's stopped member has a record   it is followed, but only for this command
     the same members respond at other addresses       the endpoints follow
+    they respond only with TLS                        it is used, with the files of this machine's member
     anything else                                     nothing changes, and the command reports or refuses it
 
 The proof is the record of a rebuild (hosts/rebuild_record.py). The backup target only says where else to ask.
@@ -42,6 +43,8 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
         if (session.recorded_id or session.recorded) and not _is_in_place(session, is_dry_run=is_dry_run):
             from balsad.balsadm.operations.rebuild.successor_search import find_successor
 
+            if (secured := follow_to_tls(context, connection)) is not None:
+                return secured
             successor = find_successor(session, uses_ssh=uses_ssh, may_prompt=context.name != "guard")
     if successor is None:
         return connection
@@ -61,6 +64,23 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
     has_own_endpoints = list(connection.endpoints) != cluster.endpoints
     endpoints = connection.endpoints if has_own_endpoints else successor.endpoints
     return replace(connection, cluster=replace(cluster, settings=settings), endpoints=endpoints)
+
+
+def follow_to_tls(context: Context, connection: Connection) -> Connection | None:
+    """Use and save TLS in place of plain endpoints, if this machine's member serves it. None if nothing changes."""
+    cluster = connection.cluster
+    if cluster is None or list(connection.endpoints) != cluster.endpoints or connection.cacert:
+        return None
+    from balsad.balsadm.invocation.detection import with_local_tls
+
+    if (secured := with_local_tls(connection)) is None:
+        return None
+    changes = {"endpoints": list(secured.endpoints), "cacert": secured.cacert, "cert": secured.cert, "key": secured.key}
+    context.output.note("cluster.followed-tls", name=cluster.name)
+    if not context.requested.get("dry-run"):
+        with suppress(Problem):  # the next command finds the same
+            cluster_file.update_cluster(cluster.path, cluster.name, changes)
+    return replace(secured, cluster=replace(cluster, settings={**cluster.settings, **changes}))
 
 
 def _is_in_place(session: ClusterSession, *, is_dry_run: bool) -> bool:

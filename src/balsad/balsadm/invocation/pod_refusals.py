@@ -12,7 +12,7 @@ from balsad.balsadm.hosts.supervisors.statefulset.obstacles import (
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
-_OWNED_COMMANDS: Final = ("upgrade", "certs renew", "certs install", "member add", "member move")
+_OWNED_COMMANDS: Final = ("upgrade", "secure", "certs renew", "certs install", "member add", "member move")
 _OWNED_FLAGS: Final = ("set", "unset", "only")
 
 

@@ -8,7 +8,7 @@ from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 
-_USE_SSH: Final = ("recover", "restore", "doctor", "top", "restart", "upgrade", "member", "certs")
+_USE_SSH: Final = ("recover", "restore", "doctor", "top", "restart", "secure", "upgrade", "member", "certs")
 
 
 def offer_tunnels(connection: Connection, command: str) -> None:

@@ -11,11 +11,11 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, connection_of, login_of
 from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.config import cluster_file
+from balsad.balsadm.hosts.client_files import client_files
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.invocation.detection import client_files
 from balsad.ctl.console import Console
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm

@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.next_command import CertificateChange
+from balsad.balsadm.base.next_command import CertificateChange, balsadm
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, is_loopback
 
@@ -77,7 +77,12 @@ def open_to_all(facts: Facts) -> Iterator[Finding]:
     """Report a client URL at which other machines can read and write everything, without TLS or a password."""
     plain_urls = [url for member in facts.members for url in member.client_urls if url.startswith("http://")]
     exposed_urls = [url for url in plain_urls if not is_loopback(url)]
-    if exposed_urls and facts.has_users is False:
+    all_urls = {url for member in facts.members for url in member.client_urls}
+    if halfway := [url for url in exposed_urls if url.replace("http://", "https://", 1) in all_urls]:
+        has_peer_tls = all(url.startswith("https://") for member in facts.members for url in member.peer_urls)
+        command = balsadm("secure", *(["--close"] if has_peer_tls and halfway == exposed_urls else []))
+        yield Finding(id="open-to-all", about=halfway[0], remedy=command, facts={"state": "halfway"})
+    elif exposed_urls and facts.has_users is False:
         # Only the harmless first step: enabling authentication locks out every client without credentials.
         steps = (("user", "add", "root"), ("user", "grant-role", "root", "root"))
         remedy = " && ".join(facts.etcdctl(*step) for step in steps)

@@ -43,6 +43,8 @@ class MemberChange:
     """What the member list gets in place of `host.peer_urls` before the restart; empty if they stay."""
     is_new: bool = False
     """Whether it has yet to join, and so may run without any files."""
+    stamp_suffix: str = ""
+    """For a second change of the same files in one operation, whose previous versions need other names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

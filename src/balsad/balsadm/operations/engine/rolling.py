@@ -163,8 +163,12 @@ class RollingOperation(Operation[P]):
 
     def fail(self, problem: Problem) -> Problem:
         """End the roll. A member that has died since its change first gets its old files back, which needs no API."""
-        for step_id, change in self._rolled.items():
-            if step_id in self.journal.done and change.files and not self.is_urgent:
+        done = self.journal.done
+        latest = {
+            change.host.name: change for step_id, change in self._rolled.items() if step_id in done and change.files
+        }
+        for change in latest.values():
+            if not self.is_urgent:
                 with suppress(HostUnreachable):
                     if not supervisor_of(change.host).pid():
                         self._recover_from(change)
@@ -199,6 +203,9 @@ class RollingOperation(Operation[P]):
     def verified_backup(self) -> VerifiedBackup:
         """Available after `backup_step`."""
         return of_plain(VerifiedBackup, self.journal.facts[_VERIFIED])
+
+    def check_restarted(self, change: MemberChange) -> None:
+        """The operation's own checks of a member that has passed the others. Raises Problem."""
 
     def can_undo(self, change: MemberChange) -> bool:
         """Whether a member that failed its checks can still run with its previous files. Raises RequestError."""
@@ -265,6 +272,7 @@ class RollingOperation(Operation[P]):
             await_healthy(self.cluster, change, old_revision)
             old_urls = [url for member in members if member.name == name for url in member.member.clientURLs]
             observation.require_usable(self.cluster, change.host, old_urls)
+            self.check_restarted(change)
             if any("peer" in name for name in change.settings):
                 self._require_links(name)
             if is_observed and runtime.observe_s and not self.is_urgent:
@@ -356,7 +364,7 @@ class RollingOperation(Operation[P]):
         own undo runs that change forward again.
         """
         is_rollback = bool(change.reverses)
-        stamp = change.reverses or self.journal.stamp
+        stamp = change.reverses or self.journal.stamp + change.stamp_suffix
         restores = not undo if is_rollback else undo
         self.cluster.disconnect()
         supervisor_of(change.host).reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)

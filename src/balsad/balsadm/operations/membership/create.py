@@ -167,6 +167,11 @@ def check_files(host: MemberHost, root: str = "") -> list[str]:
     return replaced
 
 
+def leaf_template(common_name: str = MEMBER_COMMON_NAME, names: Sequence[str] = _LOCAL_NAMES) -> str:
+    """For a `CertificateOrder`, which uses only its subject, names and usages."""
+    return generate.issue(generate.create_ca("template", days=1), common_name, names, days=1).certificate_pem.decode()
+
+
 def _listen_settings(address: str) -> dict[str, str]:
     client_urls = (addresses.format_url("https", ip, _CLIENT_PORT) for ip in (address, "127.0.0.1"))
     return {
@@ -282,13 +287,11 @@ class CreateCluster(Operation[CreatePlan]):
         create_directories(host)
         put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
         peers = [other.peer_urls[0] for other in plan.hosts if other != host]
-        # Only the subject, names and usages of the template are used.
-        template = generate.issue(generate.create_ca("template", days=1), MEMBER_COMMON_NAME, _LOCAL_NAMES, days=1)
         order = CertificateOrder(
             ssh=host.ssh,
             path=f"{_HOST_PKI}/member.pem",
             key_path=f"{_HOST_PKI}/member-key.pem",
-            template=template.certificate_pem.decode(),
+            template=leaf_template(),
             issuer=Issuer(ca_pem, KeyFile("", plan.pki_path("ca-key"))),
             add_names=(address, *addresses.source_addresses(machine, peers)),
             owner=host.user,

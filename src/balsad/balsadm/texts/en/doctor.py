@@ -134,7 +134,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cert-expiry.expired": "The certificate of {about} expired on {date}.",
     "finding.cert-expiry.early": "The certificate of {about} is not valid before {date}. ¶Check the clocks of this machine and of the hosts:",
     "finding.cert-names": "The certificate of {about} is not valid for {host}, only for {names}.",
-    "finding.open-to-all": "Anyone who can reach {about} can read and write all keys: it has no TLS and no authentication. ¶Warning: enabling authentication locks out every client without credentials, so first create the root user and a user for each client:",
+    "finding.open-to-all": "Anyone who can reach {about} can read and write all keys: it has no TLS and no authentication. `balsadm secure` adds TLS. ¶Warning: enabling authentication locks out every client without credentials, so first create the root user and a user for each client:",
     "finding.cron-every-minute": "{about} runs this job every minute for a whole hour: {line}. ¶To run it once, use:",
     "finding.stale-dirs": "{about} was moved aside {days} days ago and still uses disk space. ¶If you no longer need this data, delete it (this cannot be undone):",
     "help.du": "Show which key prefixes use the most space and grow fastest",

@@ -134,7 +134,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cert-expiry.expired": "{about} 的证书已于 {date} 过期。",
     "finding.cert-expiry.early": "{about} 的证书在 {date} 之前尚未生效。¶请检查本机和各主机的时钟：",
     "finding.cert-names": "{about} 的证书不包含 {host}，只包含 {names}。",
-    "finding.open-to-all": "任何能访问 {about} 的人都可以读写所有键：未启用 TLS 和认证。¶警告：启用认证后，所有没有凭据的客户端都将无法访问，因此请先创建 root 用户，并为每个客户端创建用户：",
+    "finding.open-to-all": "任何能访问 {about} 的人都可以读写所有键：未启用 TLS 和认证。`balsadm secure` 可启用 TLS。¶警告：启用认证后，所有没有凭据的客户端都将无法访问，因此请先创建 root 用户，并为每个客户端创建用户：",
     "finding.cron-every-minute": "{about} 会在一小时内每分钟运行一次该任务：{line}。¶只运行一次的写法：",
     "finding.stale-dirs": "{about} 于 {days} 天前移开，仍占用磁盘空间。¶如果不再需要这些数据，可以删除（不可撤销）：",
     "help.du": "显示哪些键前缀占用空间最多、增长最快",
