@@ -8,7 +8,7 @@
 name: balsad
 
 x-member: &member
-  image: ${ETCD_IMAGE:-balsad:0.8.0}
+  image: ${ETCD_IMAGE:-balsad:0.9.0}
   restart: unless-stopped
   healthcheck:
     test: [CMD, etcdctl, endpoint, health]

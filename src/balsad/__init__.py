@@ -2,7 +2,7 @@
 
 import sys
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 
 if sys.stdin is None or sys.stdout is None or sys.stderr is None:
     from balsad.base.standard_streams import open_missing
