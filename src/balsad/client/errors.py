@@ -99,7 +99,12 @@ def error_of(code: int, text: str) -> RequestError:
     return RpcError(code, text)
 
 
+def text_of_reason(reason: str) -> str:
+    """The error text in a watch's cancel reason, which is either a formatted status or the bare text."""
+    return reason.rpartition(" desc = ")[2]
+
+
 def error_of_reason(reason: str) -> RequestError:
-    """The exception for a watch's cancel reason, which is either a formatted status or the bare error text."""
-    kind = etcd_errors().get(reason.rpartition(" desc = ")[2], UnknownError)
+    """The exception for a watch's cancel reason."""
+    kind = etcd_errors().get(text_of_reason(reason), UnknownError)
     return kind(reason)

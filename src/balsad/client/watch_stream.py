@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client import codec
 from balsad.client.continuity import Continuity
-from balsad.client.errors import CallTimeoutError, ClientClosedError, error_of_reason, is_passing
+from balsad.client.errors import CallTimeoutError, ClientClosedError, error_of_reason, is_passing, text_of_reason
 from balsad.client.kv import KV, OPEN_END
 from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
@@ -365,7 +365,7 @@ class WatchStream:
 
     def _record_token_refusal(self, error: RequestError) -> bool:
         """Return whether a new token may fix the error. If so, the stream ends, and the next one recovers first."""
-        text = error.text
+        text = text_of_reason(error.text)
         if isinstance(error, PermissionDeniedError) and self._channel.loop.time() - self._opened_at > _TOKEN_MIN_S:
             text = NO_USER  # older members report a token that expired while the stream was open in this way
         if not self._channel.login.may_recover(text, self._attempts):

@@ -354,7 +354,16 @@ def refused(reason: str, revision: int = 10) -> WatchResponse:
     return WatchResponse(header=header, watch_id=-1, created=True, canceled=True, cancel_reason=reason)
 
 
-def test_a_watch_refused_for_an_old_token_is_retried_with_a_new_one() -> None:
+@pytest.mark.parametrize(
+    "reason",
+    [
+        "etcdserver: invalid auth token",
+        "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token",
+        "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old",
+        "rpc error: code = InvalidArgument desc = etcdserver: user name is empty",
+    ],
+)
+def test_a_watch_refused_for_an_old_token_is_retried_with_a_new_one(reason: str) -> None:
     world = World()
 
     async def login(_deadline: float | None) -> str:
@@ -365,7 +374,7 @@ def test_a_watch_refused_for_an_old_token_is_retried_with_a_new_one() -> None:
         first, stream = await world.watching(0)
         late = world.watches.watch("k")
         await world.settle()
-        stream.answer(refused("etcdserver: invalid auth token", 15))
+        stream.answer(refused(reason, 15))
         stream = await world.settle()
         assert len(world.channel.streams) == 2
         # The refused one asks for all since then: that is what "from now on" meant.
