@@ -100,9 +100,11 @@ def merge_loops(deletions: Iterable[Deletion], keys_min: int = LOOP_KEYS_MIN) ->
 
 
 def _as_loop(run: list[Deletion], keys_min: int) -> list[Deletion]:
-    count = sum(deletion.count for deletion in run)
-    if count < keys_min:
+    if sum(deletion.count for deletion in run) < keys_min:
         return run
+    # A key that is deleted again and again, as that of a lock, counts once.
+    count = len({part.prefix for part in run if part.is_one_key})
+    count += sum(part.count for part in run if not part.is_one_key)
     prefix, is_estimate = common_start([part.prefix for part in run]), any(part.is_estimate for part in run)
     return [replace(run[0], last=run[-1].last, count=count, prefix=prefix, is_estimate=is_estimate)]
 

@@ -19,3 +19,9 @@ def test_a_loop_is_one_row_without_the_deletions_of_other_directories():
 def test_a_request_for_several_keys_is_never_part_of_a_loop():
     loop = {number: [b"/a/%d" % number] for number in range(1, 22)}
     assert rows({**loop, 11: [b"/a/x1", b"/a/x2"]}) == [(12, 21, 10, b"/a/"), (11, 11, 2, b"/a/x"), (1, 10, 10, b"/a/")]
+
+
+def test_a_key_that_is_deleted_again_and_again_counts_once():
+    lock = {2 * number: [b"/locks/job"] for number in range(1, 31)}
+    assert rows(lock) == [(2, 60, 1, b"/locks/job")]
+    assert rows({**lock, 7: [b"/locks/other"]}) == [(2, 60, 2, b"/locks/")]
