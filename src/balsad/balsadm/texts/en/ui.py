@@ -117,7 +117,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.changes.from-hint": "live if empty",
     "ui.changes.to": "To",
     "ui.changes.since": "One row for each request, updated live. New since {time}: {count}",
-    "ui.changes.quiet": "No recent changes.",
+    "ui.changes.quiet": "No recent changes have been found so far.",
     "ui.changes.between": "From revision {from} to {to}:",
     "ui.changes.none": "No differences.",
     "ui.backups.where": "Full backups in {target}: {count}",

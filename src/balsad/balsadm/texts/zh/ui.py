@@ -117,7 +117,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.changes.from-hint": "留空：实时",
     "ui.changes.to": "到",
     "ui.changes.since": "每个请求一行，实时更新。自 {time} 起新增：{count}",
-    "ui.changes.quiet": "最近没有变更。",
+    "ui.changes.quiet": "目前尚未发现最近的变更。",
     "ui.changes.between": "从修订版本 {from} 到 {to}：",
     "ui.changes.none": "没有差异。",
     "ui.backups.where": "{target} 中的全量备份：{count} 个",
