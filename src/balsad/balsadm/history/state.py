@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
@@ -13,6 +15,8 @@ from balsad.client.messages import KeyValue
 _LOOP_GAP_MAX: Final = 20
 """The revisions that other clients may write between two deletions of one loop."""
 LOOP_KEYS_MIN: Final = 10
+_LOCK_KEY: Final = re.compile(rb"(.*/)[0-9a-f]{12,16}(?:-\d+)?")
+"""A key of etcd's locks and elections: their name, and a lease's ID."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,13 @@ class Deletion:
     """`backup:NAME`, if the revisions are those of that backup's timeline."""
     timeline: str = field(default="", compare=False)
     """The label of that timeline."""
+    lock: bytes = field(default=b"", compare=False)
+    """The name of the lock, if the keys look like those of one."""
+
+    @property
+    def is_routine(self) -> bool:
+        """Whether it looks like the releases of a lock. That is acquired in between, so it takes two revisions each."""
+        return bool(self.lock) and 2 * self.count - 1 <= self.last - self.first + 1
 
     @property
     def is_key_by_key(self) -> bool:
@@ -82,21 +93,37 @@ def deletions_of(keys_by_revision: Mapping[int, Sequence[bytes]]) -> list[Deleti
 
 
 def merge_loops(deletions: Iterable[Deletion], keys_min: int = LOOP_KEYS_MIN) -> list[Deletion]:
-    """The newest first. A loop that deletes many keys of one top directory, one after the other, counts as one."""
+    """The newest first. A loop that deletes many keys of one top directory, one after the other, counts as one.
+
+    The releases of a lock join no other keys. They go on all the time, so the undo of such a loop would start from a
+    state long before the other keys were deleted.
+    """
     runs: list[list[Deletion]] = []
-    open_runs: dict[bytes, list[Deletion]] = {}  # by top directory
-    for deletion in sorted(deletions):
-        directory = deletion.prefix[: deletion.prefix.find(b"/", 1) + 1]
-        run = open_runs.get(directory)
+    open_runs: dict[tuple[bytes, bytes], list[Deletion]] = {}  # by lock, or else by top directory
+    for deletion in _with_locks(sorted(deletions)):
+        group = (deletion.lock, b"" if deletion.lock else deletion.prefix[: deletion.prefix.find(b"/", 1) + 1])
+        run = open_runs.get(group)
         if not deletion.is_key_by_key:
             runs.append([deletion])
             open_runs.clear()  # The undo of a loop around it would undo it too.
         elif run and deletion.first - run[-1].last <= _LOOP_GAP_MAX:
             run.append(deletion)
         else:
-            open_runs[directory] = [deletion]
-            runs.append(open_runs[directory])
+            open_runs[group] = [deletion]
+            runs.append(open_runs[group])
     return sorted((deletion for run in runs for deletion in _as_loop(run, keys_min)), reverse=True)
+
+
+def _with_locks(deletions: Sequence[Deletion]) -> Iterator[Deletion]:
+    """Name the lock of each key that ends in a lease's ID, or that is deleted again and again."""
+    times = Counter(deletion.prefix for deletion in deletions if deletion.is_one_key)
+    for deletion in deletions:
+        if deletion.is_one_key and (match := _LOCK_KEY.fullmatch(deletion.prefix)):
+            yield replace(deletion, lock=match[1])
+        elif deletion.is_one_key and times[deletion.prefix] >= LOOP_KEYS_MIN:
+            yield replace(deletion, lock=deletion.prefix)
+        else:
+            yield deletion
 
 
 def _as_loop(run: list[Deletion], keys_min: int) -> list[Deletion]:

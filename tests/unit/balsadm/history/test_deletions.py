@@ -1,5 +1,7 @@
 """Which deleting requests share a row."""
 
+import pytest
+
 from balsad.balsadm.history.state import deletions_of, merge_loops
 
 
@@ -24,4 +26,16 @@ def test_a_request_for_several_keys_is_never_part_of_a_loop():
 def test_a_key_that_is_deleted_again_and_again_counts_once():
     lock = {2 * number: [b"/locks/job"] for number in range(1, 31)}
     assert rows(lock) == [(2, 60, 1, b"/locks/job")]
-    assert rows({**lock, 7: [b"/locks/other"]}) == [(2, 60, 2, b"/locks/")]
+
+
+@pytest.mark.parametrize("lock_key", [lambda _: b"/app/lock", lambda number: b"/app/lock/%x" % (number << 56)])
+def test_the_releases_of_a_lock_do_not_absorb_another_deletion(lock_key):
+    releases = {4 * number: [lock_key(number)] for number in range(1, 31)}
+    merged = merge_loops(deletions_of({**releases, 50: [b"/app/config"]}))
+    for found in (merged, merge_loops(merged, keys_min=2)):
+        assert [(row.first, row.last, row.is_routine) for row in found] == [(50, 50, False), (4, 120, True)]
+
+
+def test_a_loop_over_hexadecimal_names_is_no_routine():
+    (loop,) = merge_loops(deletions_of({number: [b"/users/%x" % (number << 56)] for number in range(1, 31)}))
+    assert (loop.count, loop.is_routine) == (30, False)

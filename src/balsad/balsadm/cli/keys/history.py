@@ -113,7 +113,7 @@ def _suggest_undo(context: Context, prefix: bytes, deletions: Sequence[Deletion]
     """Print the command that undoes the largest deletion. That may be a loop too short to share a row."""
     by_timeline = groupby(deletions, lambda deletion: deletion.timeline)
     loops = (loop for _, rows in by_timeline for loop in merge_loops(rows, keys_min=2))
-    largest = max(loops, key=lambda deletion: deletion.count)
+    largest = max(loops, key=lambda deletion: (not deletion.is_routine, deletion.count))
     before, after = largest.points
     # Between the steps of a loop, other clients may have deleted other keys.
     name = prefix if largest.first == largest.last or b"\0" in largest.prefix else largest.prefix
