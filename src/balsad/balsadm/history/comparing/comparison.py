@@ -39,6 +39,7 @@ from balsad.balsadm.history.comparing.merge_marker import marked_revision
 T = TypeVar("T")
 _ENTRY: Final = struct.Struct("<qqq?6s")
 """31 bytes, which fill the 64 that Python allocates for them."""
+_MOD_REVISION: Final = struct.Struct("<8xq").unpack_from
 _SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
 
 
@@ -63,7 +64,7 @@ def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int
 
 
 def _unpack(packed: bytes) -> Entry:
-    return Entry(*_ENTRY.unpack(packed))
+    return Entry._make(_ENTRY.unpack(packed))
 
 
 def kubernetes_roots(keys: Iterable[bytes]) -> tuple[str, ...]:
@@ -189,17 +190,25 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
 
     `unshared` has revisions at which the two are already known to differ.
     """
+    # Only the identical entries and the totals need all keys. The other rules see the entries that differ.
+    all_ours, all_theirs = ours, theirs
+    ours, theirs = _without_identical(all_ours, all_theirs), _without_identical(all_theirs, all_ours)
     # `limit` is the last revision that the sides can have shared, by all the evidence of differences.
     once_identical, refuted = _search_pasts(ours, theirs)
     bounds = [revision - 1 for revision in (*unshared, *refuted)]
     limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
-    common = _common_revision(ours, theirs, limit, once_identical)
-    if common is not None and _precedes_kubernetes(common, ours, theirs):
+    identical = {_MOD_REVISION(packed)[0] for key, packed in all_ours.entries.items() if key not in ours.entries}
+    key_count = max(len(all_ours.entries), len(all_theirs.entries))
+    common = _common_revision(ours, theirs, limit, chain(identical, once_identical), key_count)
+    our_roots, their_roots = kubernetes_roots(all_ours.entries), kubernetes_roots(all_theirs.entries)
+    if common is not None and our_roots and their_roots and _precedes_kubernetes(common, all_ours, all_theirs):
         common = None
     # Both calls add to `conflicts`.
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
+    our_side = replace(our_side, key_count=len(all_ours.entries), kubernetes_roots=our_roots)
+    their_side = replace(their_side, key_count=len(all_theirs.entries), kubernetes_roots=their_roots)
     leased = {*our_side.leased, *their_side.leased}
     for key in (*conflicts, *our_side.deleted, *their_side.deleted):
         if all(entry is None or entry.is_leased for entry in (ours.entry(key), theirs.entry(key))):
@@ -238,11 +247,16 @@ def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:
     )
 
 
+def _without_identical(side: KeySet, other: KeySet) -> KeySet:
+    """The entries of `side` that the other side does not have."""
+    other_entry = other.entries.get
+    return replace(side, entries={key: packed for key, packed in side.entries.items() if packed != other_entry(key)})
+
+
 def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entry | None]]:
-    """Each key of `side` whose entry the other side does not have, with both entries."""
+    """Each key of `side` with both entries. The sides come from `_without_identical`."""
     for key, packed in side.entries.items():
-        if packed != other.entries.get(key):
-            yield key, _unpack(packed), other.entry(key)
+        yield key, _unpack(packed), other.entry(key)
 
 
 # ---- whether one side has continued the other
@@ -275,7 +289,7 @@ def _search_pasts(ours: KeySet, theirs: KeySet) -> tuple[list[int], list[int]]:
     for side, other in ((ours, theirs), (theirs, ours)):
         if other.past is None:
             continue
-        entries = {key: packed for key, packed in side.entries.items() if packed != other.entries.get(key)}
+        entries = side.entries
         for entry in (_unpack(entries[key]) for key in other.past.find(entries)):
             # The first heartbeats after an empty start are alike in any two clusters.
             follows_other_keys = entry.mod_revision > entry.version + 1
@@ -286,8 +300,8 @@ def _search_pasts(ours: KeySet, theirs: KeySet) -> tuple[list[int], list[int]]:
     return once_identical, refuted
 
 
-def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: Iterable[int]) -> int | None:
-    """The revision of the last identical entry that is not a coincidence.
+def _common_revision(ours: KeySet, theirs: KeySet, limit: int, identical: Iterable[int], key_count: int) -> int | None:
+    """The last of the revisions with an `identical` entry that is not a coincidence.
 
     Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
     like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
@@ -297,10 +311,7 @@ def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: I
     disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
     undisputed = min(limit, min(disagreeing, default=limit))
     common, agreeing = None, set()
-    identical = (
-        _unpack(packed).mod_revision for key, packed in ours.entries.items() if packed == theirs.entries.get(key)
-    )
-    for revision in chain(identical, once_identical):
+    for revision in identical:
         if revision >= undisputed:
             agreeing.add(revision)
         elif common is None or revision > common:
@@ -314,7 +325,7 @@ def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: I
         balance += 1 if revision in agreeing else -1
         if balance > best_balance:
             common, best_balance = revision, balance
-    return _last_shared_creation(ours, theirs, undisputed) if common is None else common
+    return _last_shared_creation(ours, theirs, undisputed, key_count) if common is None else common
 
 
 def _precedes_kubernetes(revision: int, ours: KeySet, theirs: KeySet) -> bool:
@@ -327,7 +338,7 @@ def _precedes_kubernetes(revision: int, ours: KeySet, theirs: KeySet) -> bool:
     return bool(creations) and revision < min(creations)
 
 
-def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int) -> int | None:
+def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int, key_count: int) -> int | None:
     """The common revision of two sides without an identical entry, of which one has written its values again.
 
     Restored members do that if one that was not restored becomes their leader, and sends them its whole log. A single
@@ -339,7 +350,7 @@ def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int) -> int | Non
             continue
         if (entry.create_revision, entry.value_digest) == (other.create_revision, other.value_digest):
             creations.append(entry.create_revision)
-    if 2 * len(creations) <= max(len(ours.entries), len(theirs.entries)):
+    if 2 * len(creations) <= key_count:
         return None
     return max(creations)
 
@@ -415,7 +426,6 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
         users=_only_in(side.users, other.users),
         roles=_only_in(side.roles, other.roles),
         leases=_only_in(side.leases, other.leases),
-        kubernetes_roots=kubernetes_roots(side.entries),
     )
 
 
