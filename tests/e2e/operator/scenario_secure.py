@@ -119,7 +119,9 @@ def interrupted(hosts, step):
     command = f"{environment} {shlex.join(BALSADM)} secure --yes > /tmp/secure.log 2>&1"
     first.run(f"{command} & until {begun} || ! kill -0 $!; do sleep 0.05; done; kill -9 $!", timeout_s=600)
 
-    assert not run(first, "recover --yes").returncode
+    finished = run(first, "recover --yes")
+    assert not finished.returncode
+    assert "still open" in finished.stdout
     assert not run(hosts["m2"], "secure --close --yes").returncode
     assert not run(hosts["m3"], "certs issue app --to-dir /tmp/app").returncode
     each_member_stops(hosts)

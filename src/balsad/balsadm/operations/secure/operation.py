@@ -33,6 +33,7 @@ from balsad.balsadm.operations.membership.certificates import CertificateOrder, 
 from balsad.balsadm.operations.membership.create import leaf_template
 from balsad.balsadm.operations.secure import certificates, wanted
 from balsad.balsadm.operations.secure.certificates import Authority, MemberCertificate
+from balsad.balsadm.output.report import NextStep
 from balsad.balsadm.texts import Note
 
 
@@ -76,6 +77,7 @@ class Secure(RollingOperation[SecurePlan]):
     KIND = "secure"
     PLAN = SecurePlan
     GOAL = SecureGoal
+    _is_resumed = False
 
     def implied_goal(self) -> SecureGoal:
         return SecureGoal(is_closed=bool(self.plan.closing))
@@ -92,6 +94,7 @@ class Secure(RollingOperation[SecurePlan]):
     @contextmanager
     def running(self) -> Iterator[None]:
         """Use TLS if a resumed run skips the step that would switch to it."""
+        self._is_resumed = any(step.id in self.journal.begun or step.id in self.journal.done for step in self.steps())
         if "secure-record" in self.journal.done:
             self._connect(is_switched=True)
         yield
@@ -190,6 +193,13 @@ class Secure(RollingOperation[SecurePlan]):
         if plan.authority is not None and plan.creates_ca:
             sentences.append(Note("secure.ca-key", {"key": str(plan.authority.key)}))
         result = {"restarted": [change.host.name for change in self.intent().restarted], "backup": backup}
+        if self._is_resumed and not plan.closing:  # otherwise the command says this, with the clients
+            sentences.append(Note("secure.open", {}))
+            return Outcome(
+                result=result,
+                sentences=tuple(sentences),
+                next_steps=(NextStep.of("secure.clients", balsadm("secure")),),
+            )
         return Outcome(result=result, sentences=tuple(sentences))
 
 

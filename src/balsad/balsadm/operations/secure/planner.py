@@ -22,7 +22,6 @@ from balsad.balsadm.hosts.model.peer_names import takes_list
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.hosts.network import assigned_addresses, host_name
-from balsad.balsadm.hosts.supervisors.systemd.supervisor import SystemdSupervisor
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs.inventory import Inventory, Role, take_inventory
 from balsad.balsadm.operations.certs.issuing import require_same_clock
@@ -129,7 +128,8 @@ def _require_supported(statuses: Sequence[MemberStatus], members: Sequence[Insta
     for member in members:
         host, flags = member.require_control(Task.RESTART), _running_flags(member)
         facts = {"member": member.name}
-        if not isinstance(supervisor_of(host), SystemdSupervisor) or not member.require_stored().is_direct:
+        supervisor = supervisor_of(host)
+        if supervisor.installer() is None or supervisor.runs_image or not member.require_stored().is_direct:
             raise Problem("secure-needs-systemd", code=REFUSED, **facts)
         if member.installer.reverts_settings:
             raise Problem("secure-installer", code=REFUSED, installer=member.installer.value, **facts)

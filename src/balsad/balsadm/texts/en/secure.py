@@ -27,6 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "secure.issue": "Give each client a certificate, and change its URLs to https://:",
     "secure.api-server": "Restart the Kubernetes API server on the host of {member} with {flags}. Create its files there first:",
     "secure.close": "When all clients have moved, close the plain URLs:",
+    "secure.clients": "To see those clients, and how to move them:",
     "cluster.followed-tls": "Cluster {name} serves TLS now, so balsadm uses it, with the certificate of this machine's member.",
     "finding.clients-plain": "These clients still use plain HTTP, and would be cut off: {about}. Move them to https:// first.",
     "finding.clients-unknown": "These clients were idle, so it is unknown whether they use TLS: {about}. Any that does not would be cut off.",

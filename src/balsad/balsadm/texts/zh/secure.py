@@ -27,6 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "secure.issue": "为每个客户端签发证书，并将其 URL 改为 https://：",
     "secure.api-server": "用 {flags} 重启 {member} 所在主机上的 Kubernetes API server。请先在该主机上创建其文件：",
     "secure.close": "所有客户端迁移完毕后，关闭明文 URL：",
+    "secure.clients": "要查看这些客户端及其迁移方法：",
     "cluster.followed-tls": "集群 {name} 现已提供 TLS，因此 balsadm 改用 TLS，并使用本机成员的证书。",
     "finding.clients-plain": "以下客户端仍在使用明文 HTTP，将被切断：{about}。请先将其迁移到 https://。",
     "finding.clients-unknown": "以下客户端处于空闲状态，无法得知是否使用 TLS：{about}。未使用 TLS 的将被切断。",
