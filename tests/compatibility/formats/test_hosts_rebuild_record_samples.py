@@ -49,3 +49,8 @@ def test_the_predecessors_are_read_where_a_record_has_them():
 
     assert record.rebuild.predecessor_ids == ("1ffab5c9fbd3e060", "cdf818194e3a8c32")
     assert parse_record(SETTLED).rebuild.predecessor_ids == ()
+
+
+def test_only_a_record_that_says_so_marks_a_learner_as_a_voter():
+    assert parse_record((SAMPLES / "0.9.0/balsad-settled").read_text()).is_voter
+    assert not parse_record(SETTLED).is_voter
