@@ -13,7 +13,7 @@ from pathlib import Path
 from balsad.balsadm.hosts.model import config_file
 from tests.e2e.operator.scenario_first_use import BALSADM
 from tests.kit import judges
-from tests.kit.balsadm.mistakes import ADDRESSES, MISTAKES, PKI
+from tests.kit.balsadm.mistakes import ADDRESSES, MISTAKES, PKI, Mistake
 from tests.kit.certs.pki import key_pem
 from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.machine import Machine
@@ -141,6 +141,26 @@ def is_corrected(host, members):
     return not done.returncode and len(lists) == 1 and lists.pop().count(", started, ") == len(members)
 
 
+def repair_unit(hosts):
+    """A member is stopped twice. Its unit is not enabled, and then is edited without a reload."""
+    make(Mistake(lambda host, hosts: None, "", ""), hosts, "variables")
+    first, last = hosts["m1"], hosts["m3"]
+    etcdctl(last, "put app/key value")
+    last.run(
+        "systemctl stop etcd; printf '[Install]\\nWantedBy=multi-user.target\\n' >> /etc/systemd/system/etcd.service"
+    )
+    assert is_corrected(first, hosts.values())
+    last.run("systemctl is-enabled etcd")
+    unit = "/etc/systemd/system/etcd.service"
+    last.run(f"sed -i /^Restart=/d {unit}; systemctl daemon-reload; systemctl kill -s KILL etcd")
+    last.wait("systemctl is-failed etcd")  # systemd forgets a unit that has only stopped
+    last.run(f"sed -i s/RestartSec=5/RestartSec=4/ {unit}")
+    done = run(first, "recover --yes")
+    assert not done.returncode
+    assert "edited unit of m3" in done.stdout
+    last.run("systemctl disable etcd")
+
+
 def names_cause(screen, mistake):
     rows = sum(max(1, -(-len(line) // 80)) for line in screen.splitlines())
     blames_firewall = "firewall" in screen and mistake.cause != "peer-port"
@@ -157,6 +177,9 @@ def main():
             prepare(host, directory / "key")
         for name in sys.argv[1].split("+"):
             print(f"--- {name}", flush=True)
+            if name == "unit":
+                repair_unit(hosts)
+                continue
             name, _, style = name.partition("@")
             mistake = MISTAKES[name]
             members = make(mistake, hosts, style or "variables")

@@ -14,10 +14,10 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.doctor.drift import find_drift
 from balsad.balsadm.hosts.api_servers import ApiServer, read_api_servers
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
-from balsad.balsadm.operations.small_repairs.start_members import disabled_at_boot
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts, is_loopback
 
@@ -34,7 +34,9 @@ def with_setting_findings(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
     def examine_host(member: Installation) -> list[Finding]:
         found: list[Finding] = []
         with suppress(Problem):  # the check of the hosts reports one that cannot be read
-            found += disabled_at_boot([member.host])
+            if command := supervisor_of(member.host).enable_command():
+                place = {"host": member.host.place}
+                found.append(Finding(id="not-enabled", about=member.name, remedy=command, facts=place))
             found += outdated_api_servers(facts, member.host.place, read_api_servers(member.host))
         return found
 

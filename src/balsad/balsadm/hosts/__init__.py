@@ -7,6 +7,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     detection.py       the list of supervisors; asks each which servers it has, and whether it controls a member
     supervisors/       one module or package for each kind of host, behind one interface
     transport/         the one remote call
+    rounds.py          the facts that are asked together; survey_cache.py keeps their answers
     model/             plain values: hosts, installations, servers, settings and their syntax
 
     data_transfer.py, placement.py    fetch a member's data, and put new data in its place
@@ -14,6 +15,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     files.py, directories.py, programs.py, processes.py, pki.py, network.py, diagnostics.py
                                       questions and changes that are the same for every kind of host
     usage.py                          the CPU, memory, volumes and sockets of a member's process
+    client_traffic.py, api_servers.py   who uses a member, and how; client_files.py has the TLS files for that
     mounts.py                         whether the disks of a member's data and WAL are mounted
     defragmentation.py                the space for a defragmentation, and the files that a failed one leaves
     owner_records.py                  the user that a member with a start command was last seen running as

@@ -46,7 +46,13 @@ from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
-from balsad.balsadm.operations.small_repairs.start_members import disabled_at_boot, start_members
+from balsad.balsadm.operations.small_repairs.start_members import (
+    disabled_at_boot,
+    enable_at_boot,
+    reload_units,
+    start_members,
+    with_edited_units,
+)
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth
@@ -61,6 +67,7 @@ from balsad.balsadm.survey.table.actions import (
     Operate,
     Rebuild,
     RecoveryAction,
+    ReloadUnits,
     RestartControlPlanes,
     StartMembers,
 )
@@ -130,7 +137,7 @@ class Recovery:
         """What the last survey has read from the hosts."""
         self.steps: list[dict[str, object]] = []
         """What has been run, for the JSON result: each step's command, action, exit code and result."""
-        self.attempted: set[RecoveryAction] = set()
+        self.attempted: set[RecoveryAction | ReloadUnits] = set()
         """The actions that have been run. One that is needed again has failed, and is left to the operator."""
         self.outdated: set[RecoveryAction] = set()
         """Actions that were planned, but never began. Each may be planned once more."""
@@ -155,6 +162,9 @@ class Recovery:
             with surveying_once(self._host_surveys):
                 require_root(self.context)
             action = situation.action
+            if action is None and self._reload_units(report):
+                report, situation = self._settled()
+                continue
             if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
                 if situation.question is Question.AGREE:
                     action = situation.offer if self.dialog.agrees(situation) else None
@@ -178,6 +188,19 @@ class Recovery:
         if not has_waited and self._open_elections(report, waits=True):
             report, situation = self._settled()
         self._conclude(report, situation)
+
+    def _reload_units(self, report: Examination) -> bool:
+        """Have systemd read the edited units of failed members, which hide their settings. Returns whether it has."""
+        failed = {member.name for member in report.facts.members if not member.health.is_serving}
+        hosts = with_edited_units(visit.installation for name, visit in report.visits.items() if name in failed)
+        if not hosts or (action := ReloadUnits(tuple(host.name for host in hosts))) in self.attempted:
+            return False
+        self.attempted.add(action)
+        plan = [self.context.text("step.reload-unit", member=host.name, host=host.place) for host in hosts]
+        self.context.confirm(plan)
+        reload_units(hosts)
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
+        return True
 
     def _open_elections(self, report: Examination, *, waits: bool, is_first: bool = False) -> bool:
         """Open Patroni's closed elections, as far as that is possible. Returns whether there were any."""
@@ -484,13 +507,14 @@ class Recovery:
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
         texts |= {name: "step.restart-empty" for name in hung if report.visits[name].evidence.waits_without_data}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
+        disabled = disabled_at_boot(hosts)
+        plan += [self.context.text("step.enable-unit", member=host.name, host=host.place) for host in disabled]
         self.dialog.announce_start(situation)
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         started = self._await_started({host.name: ProcessWatch(host) for host in hosts})
-        with self.output.findings_as("result"):
-            self.output.report(*disabled_at_boot([host for host in hosts if host.name in started]))
+        enable_at_boot([host for host in disabled if host.name in started])
 
     def _await_started(self, watches: Mapping[str, ProcessWatch]) -> set[str]:
         """Wait until the members serve, one has exited, or all are up and have had the time for an election.

@@ -485,8 +485,12 @@ class Supervisor(ABC):
         """Those of `host.dependents` that are not active now."""
         return []
 
+    def reload_units(self) -> None:
+        """Have the supervisor read the member's edited definition, unless it does so by itself."""
+        return
+
     def enable(self) -> None:
-        """Have a newly installed member start at boot, unless that is implied."""
+        """Have the member start at boot, unless that is implied."""
         return
 
     def disable(self) -> None:

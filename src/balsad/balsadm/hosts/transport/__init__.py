@@ -8,5 +8,6 @@ ssh_master.py   the shared connection of a login; ssh_config.py reads the operat
 tunnels.py      connections to members through those logins
 attendance.py   the terminal, which one prompt at a time may use
 script.py       loads the `.sh` files
+fact.py         a question with its parser; a round asks several
 probe.py        asks several questions in one call
 """

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
-from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import PlanChanged
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.runner import interrupted_operation, run_action
 from balsad.balsadm.operations.engine.steps import Action
@@ -41,11 +41,21 @@ def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Co
     run_action(session, Action(do=start_all, verify=lambda _: None, hosts=hosts), interrupted_operation(session))
 
 
-def disabled_at_boot(hosts: Sequence[MemberHost]) -> list[Finding]:
-    """Return a warning for each member that the next boot would leave stopped again. Raises Problem."""
+def disabled_at_boot(hosts: Sequence[MemberHost]) -> list[MemberHost]:
+    """The hosts whose next boot would leave their member stopped. Raises Problem."""
     commands = on_all(hosts, lambda host: supervisor_of(host).enable_command())
-    return [
-        Finding(id="not-enabled", about=host.name, remedy=command, facts={"host": host.place})
-        for host, command in zip(hosts, commands, strict=True)
-        if command
-    ]
+    return [host for host, command in zip(hosts, commands, strict=True) if command]
+
+
+def enable_at_boot(hosts: Sequence[MemberHost]) -> None:
+    on_all(hosts, lambda host: supervisor_of(host).enable())
+
+
+def with_edited_units(members: Iterable[Installation]) -> list[MemberHost]:
+    """The hosts on which a member's unit has changed since systemd loaded it."""
+    return [member.host for member in members if member.problem and member.problem.id == "unit-not-reloaded"]
+
+
+def reload_units(hosts: Sequence[MemberHost]) -> None:
+    """It restarts nothing. Raises Problem."""
+    on_all(hosts, lambda host: supervisor_of(host).reload_units())

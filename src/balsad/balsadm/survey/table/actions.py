@@ -28,6 +28,13 @@ class StartMembers:
 
 
 @dataclass(frozen=True)
+class ReloadUnits:
+    """Have systemd read the edited units of these members. It precedes the table, which needs their settings."""
+
+    members: tuple[str, ...]
+
+
+@dataclass(frozen=True)
 class KeepCurrent:
     """Record that the operator does not want the writes that only files and backups have."""
 

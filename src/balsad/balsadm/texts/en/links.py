@@ -44,6 +44,8 @@ TEXTS: Final[dict[str, str]] = {
     "step.roll-edit": "Change the files of {members}, which take effect at the next start",
     "step.roll-reset": "Stop {members}, and move aside the files of the failed start, which have no key",
     "restart.edited": "Changed the stored settings of {members}.",
+    "step.enable-unit": "have {member} start when {host} boots",
+    "step.reload-unit": "have systemd on {host} read the edited unit of {member}",
     "restart.nothing": "The members already run with these settings. Nothing was changed.",
     "roll.files-restored": "The previous files of {members} were restored.",
     "help.settings": "Show the members' running and stored settings, the differences first",

@@ -44,6 +44,8 @@ TEXTS: Final[dict[str, str]] = {
     "step.roll-edit": "更改 {members} 的文件，下次启动时生效",
     "step.roll-reset": "停止 {members}，并移走启动失败留下的文件（其中没有键）",
     "restart.edited": "已更改 {members} 的已存储设置。",
+    "step.enable-unit": "让 {member} 在 {host} 开机时启动",
+    "step.reload-unit": "让 {host} 上的 systemd 读取 {member} 已修改的 unit",
     "restart.nothing": "成员已在使用这些设置。未做任何更改。",
     "roll.files-restored": "已恢复 {members} 之前的文件。",
     "help.settings": "显示各成员运行中和已存储的设置，差异在前",

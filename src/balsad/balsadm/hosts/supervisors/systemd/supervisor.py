@@ -193,10 +193,13 @@ class SystemdSupervisor(ShellSupervisor):
     def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
         super().change_files(files, stamp, undo=undo)
         if files:
-            self._run("reload_units")
+            self.reload_units()
 
     def stopped_dependents(self) -> list[str]:
         return self._run("inactive_units", *self.host.dependents).split() if self.host.dependents else []
+
+    def reload_units(self) -> None:
+        self._run("reload_units")
 
     def enable(self) -> None:
         self._run("enable_unit")

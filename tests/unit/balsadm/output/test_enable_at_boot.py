@@ -1,4 +1,4 @@
-"""`recover` warns that a member does not start at boot only after its start has succeeded."""
+"""`recover` enables a member's unit only after its start has succeeded."""
 
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
@@ -11,15 +11,16 @@ from balsad.balsadm.survey.table.member_condition import Answers
 from tests.kit.balsadm.scenes import site
 
 
-def test_no_warning_for_a_member_that_has_exited(monkeypatch):
+def test_a_member_that_has_exited_is_not_enabled(monkeypatch):
     facts, context, names = site("up", "up", "stopped"), MagicMock(), ("m2", "m3")
     visits = {name: Mock(installation=Mock(host=MemberHost(name=name))) for name in names}
     monkeypatch.setattr(recovery, "TIMING", SimpleNamespace(wait_s=60, poll_s=0, quiet_s=0, settle_s=0))
     monkeypatch.setattr(recovery, "start_members", Mock())
     monkeypatch.setattr(recovery, "take_survey", lambda *_: Mock(facts=facts))
     monkeypatch.setattr(recovery, "ProcessWatch", lambda _: Mock(poll_or_unknown=lambda: Liveness.EXITED))
-    monkeypatch.setattr(start_members, "supervisor_of", lambda _: Mock(enable_command=lambda: "systemctl enable etcd"))
+    supervisors = {name: Mock(enable_command=lambda: "systemctl enable etcd") for name in names}
+    monkeypatch.setattr(start_members, "supervisor_of", lambda host: supervisors[host.name])
 
     recovery.Recovery(context, Answers(), Mock(), Mock())._start(Mock(visits=visits), Mock(members=names))
 
-    assert [(finding.id, finding.about) for finding in context.output.report.call_args.args] == [("not-enabled", "m2")]
+    assert [name for name in names if supervisors[name].enable.called] == ["m2"]
