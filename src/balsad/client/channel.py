@@ -93,7 +93,7 @@ class Channel(Balancer):
         )
         # The default timeout of a unary call.
         self.timeout_s: float | None = None
-        self.login = Login(self)
+        self.login = Login()
         self.login_history: LoginHistory | None = None
         # Called for each failed attempt of a unary call, with its number from 0, its status and its endpoint.
         self.on_failure: Callable[[int, Status, str], None] | None = None
@@ -188,7 +188,7 @@ class Channel(Balancer):
             raise self._refusal(status, path, None)
         login = self.login
         if login.is_first_due and not login.token and path != AUTHENTICATE:
-            await login.renew(deadline)
+            await login.renew(self, deadline)
         is_write = not (repeatable or path.startswith(LOCAL_SERVICES))
         waits_for_leader = is_write and not require_leader and self.holds_writes  # resent after a "no leader" refusal
         attempts: Attempts | None = None
@@ -228,14 +228,14 @@ class Channel(Balancer):
 
     async def stream(self, path: str, *, deadline: float | None = None, require_leader: bool = False) -> RpcStream:
         """Open a streaming call with a fresh token. Raises RequestError when no endpoint is ready in time."""
-        if self.login.is_older_than(TOKEN_SPREADS_S):
-            await self.login.renew(deadline)
+        if self.login.is_older_than(self, TOKEN_SPREADS_S):
+            await self.login.renew(self, deadline)
         return await self.open_stream(path, deadline=deadline, require_leader=require_leader)
 
     async def open_stream(self, path: str, *, deadline: float | None = None, require_leader: bool = False) -> RpcStream:
         """Like `stream`, with the present token. The caller passes a refusal of it to `login.recover`."""
         if self.login.is_first_due and not self.token:
-            await self.login.renew(deadline)
+            await self.login.renew(self, deadline)
         wire = await self._pick(deadline)
         call = RpcStream(self.loop, wire, self.token)
         call._stream = wire.connection.open(path, self._metadata(deadline, require_leader), call)
@@ -264,7 +264,7 @@ class Channel(Balancer):
                 call.cancel()
                 if not isinstance(error, RequestError) or not self.login.may_recover(error.text, attempts):
                     raise
-                await self.login.recover(error.text, call.token, attempts, deadline)
+                await self.login.recover(self, error.text, call.token, attempts, deadline)
 
     # ---- one attempt
 
@@ -298,7 +298,7 @@ class Channel(Balancer):
             return
         self._report(attempts, status, wire)
         if path != AUTHENTICATE and self.login.may_recover(status.text, attempts):
-            await self.login.recover(status.text, token, attempts, deadline)
+            await self.login.recover(self, status.text, token, attempts, deadline)
             return
         attempts.failed += 1
         is_late = status.code == DEADLINE_EXCEEDED and deadline is not None and self.loop.time() >= deadline

@@ -219,7 +219,7 @@ class Client:
 
     async def connect(self) -> Client:
         """Fetch a token if a user is configured. Raises AuthFailedError, CallTimeoutError."""
-        await self.channel.login.renew(self.channel.deadline(None))
+        await self.channel.login.renew(self.channel, self.channel.deadline(None))
         return self
 
     async def _fetch_token(self, deadline: float | None) -> str:

@@ -421,7 +421,9 @@ class Leases:
             login, attempts = self._channel.login, Attempts()
             if stream is not None and login.may_recover(error.text, attempts):
                 with suppress(RequestError):
-                    await login.recover(error.text, stream.token, attempts, self._channel.deadline(_ATTEMPT_S))
+                    await login.recover(
+                        self._channel, error.text, stream.token, attempts, self._channel.deadline(_ATTEMPT_S)
+                    )
                     return True
         finally:
             self._stream = None

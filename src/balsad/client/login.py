@@ -44,10 +44,12 @@ class LoginHistory:
 
 
 class Login:
-    """The token of one channel. At most one login is in progress, because each costs a server about 50 ms."""
+    """The token of one channel. At most one login is in progress, because each costs a server about 50 ms.
 
-    def __init__(self, balancer: Balancer) -> None:
-        self._balancer = balancer
+    It keeps no reference to its channel: a server makes one for each lock call, and must free it without the collector.
+    """
+
+    def __init__(self) -> None:
         self.token = ""
         self.fetch: Callable[[float | None], Awaitable[str]] | None = None
         """Returns a new token by the given deadline; None for a client without a user."""
@@ -65,20 +67,20 @@ class Login:
         """In a forked child: a login in progress is the parent's."""
         self._is_in_progress, self._waiters = False, Waiters()
 
-    def is_older_than(self, seconds: float) -> bool:
+    def is_older_than(self, balancer: Balancer, seconds: float) -> bool:
         """Whether the client has a user, and has not logged in for that long."""
-        return self.fetch is not None and self._balancer.loop.time() - self._fetched_at > seconds
+        return self.fetch is not None and balancer.loop.time() - self._fetched_at > seconds
 
-    async def renew(self, deadline: float | None) -> None:
+    async def renew(self, balancer: Balancer, deadline: float | None) -> None:
         """Log in, or share the result of a login in progress if that succeeds. Raises RequestError."""
         if self.fetch is None:
             return
-        loop, completed = self._balancer.loop, self._completed
+        loop, completed = balancer.loop, self._completed
         while self._is_in_progress:
             if deadline is not None and loop.time() >= deadline:
-                if not self._balancer.is_ready:
-                    raise self._balancer.timeout_error()
-                raise self._balancer.expired("no member completed the login in time", was_sent=False)
+                if not balancer.is_ready:
+                    raise balancer.timeout_error()
+                raise balancer.expired("no member completed the login in time", was_sent=False)
             await self._waiters.wait(loop, deadline)
             if self._completed != completed:
                 return
@@ -100,17 +102,19 @@ class Login:
             return text == OLD_USERS and not self.token
         return text in (BAD_TOKEN, OLD_USERS, NO_USER)
 
-    async def recover(self, text: str, token: str, attempts: Attempts, deadline: float | None) -> None:
+    async def recover(
+        self, balancer: Balancer, text: str, token: str, attempts: Attempts, deadline: float | None
+    ) -> None:
         """Return when a call that was refused with this `token` should be sent again. Raises RequestError."""
         if attempts.logins:
             # Users are changing constantly, or this member does not yet know the token that another member issued.
-            await self._balancer.pause(RETRY_WAIT_S, deadline, text)
+            await balancer.pause(RETRY_WAIT_S, deadline, text)
         attempts.logins += 1
         if token != self.token:
             return  # another call has logged in since
-        loop = self._balancer.loop
+        loop = balancer.loop
         is_unknown = _UNTRANSLATED.get(text, text) == BAD_TOKEN
         may_still_spread = is_unknown and loop.time() - self._replaced_at < TOKEN_SPREADS_S
         if not may_still_spread or attempts.logins == _REFUSALS_MAX // 2:
-            await self.renew(deadline)
+            await self.renew(balancer, deadline)
             self._replaced_at = loop.time()

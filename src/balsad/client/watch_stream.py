@@ -377,7 +377,7 @@ class WatchStream:
         """Open the stream, create every watcher, and deliver events until it fails. Raises RequestError."""
         refusal, self._token_refusal = self._token_refusal, None
         if refusal is not None:
-            await self._channel.login.recover(refusal, self._token, self._attempts, None)
+            await self._channel.login.recover(self._channel, refusal, self._token, self._attempts, None)
         call = await self._channel.stream(_PATH, require_leader=self._require_leader)
         self._opened_at, self._token = self._channel.loop.time(), call.token
         self._requeue_watchers()

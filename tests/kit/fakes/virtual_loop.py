@@ -99,7 +99,7 @@ class FakeChannel:
         self.loop = VirtualLoop()
         self.streams: list[FakeStream] = []
         self.require_leader: list[bool] = []
-        self.login = Login(self)
+        self.login = Login()
         self.links: list[Any] = [None]
 
     def leave(self, _stream: FakeStream) -> bool:

@@ -195,7 +195,7 @@ async def _replace_foreign_token(client: Client, timeout_s: float) -> None:
     except RequestError as error:
         if error.code == Code.DEADLINE_EXCEEDED:
             with suppress(RequestError):  # the caller's own request shows what is wrong
-                await channel.login.renew(channel.deadline(min(timeout_s, _LOGIN_S)))
+                await channel.login.renew(channel, channel.deadline(min(timeout_s, _LOGIN_S)))
 
 
 def why_unreachable(cause: BaseException) -> str:
