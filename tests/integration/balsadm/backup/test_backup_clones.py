@@ -15,12 +15,14 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin, record_restore
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.coordination import clones
 from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.problem import CloneRefused
 from balsad.balsadm.cluster.served_record import record_served
 from balsad.testing import Member
+from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.following import QUICK, Archiving
 from tests.kit.processes.servers import balsad, fetch, start
 
@@ -99,6 +101,28 @@ def test_a_full_backup_takes_the_timeline_back_without_a_guard(scene):
 
     assert job.take_backup().manifest.timeline.label == "1"
     assert scene.labels() == ["1"]
+
+
+def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    monkeypatch.setattr(clones, "CLOCK_TOLERANCE_MS", 0)
+    prod, clone = scene.enter_context(Member()), scene.enter_context(Member())
+    prod.put("of-original", "1")
+    clone.put("of-clone", "1")
+    scene.guard(prod.url, "job").take_backup()
+    scene.rebuild(prod.url, id_of(clone))
+    scene.guard(clone.url, "copy").take_backup()
+    (tmp_path / "clusters.toml").write_text(
+        f'[clusters.prod]\nid = "{id_of(prod)}"\nendpoints = ["{prod.url}"]\nbackup.target = "{scene.target.url}"\n'
+    )
+
+    def restored(name, *flags):
+        assert balsadm("-C", "prod", "restore", "latest", "--to-file", tmp_path / name, *flags).code == 0
+        return {key for key in (b"of-original", b"of-clone") if key in (tmp_path / name).read_bytes()}
+
+    assert restored("latest.db") == {b"of-original"}
+    assert restored("named.db", "--timeline", "2") == {b"of-clone"}
 
 
 @pytest.mark.parametrize("is_written", [False, True], ids=["idle", "written"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,7 +13,7 @@ from balsad.balsadm.backup.catalog.queued import QueuedTarget, queued_files
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.configuration.target_setup import changes_directory
-from balsad.balsadm.backup.coordination.clones import outlived_timelines
+from balsad.balsadm.backup.coordination.clones import displaced_timeline, outlived_timelines
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
@@ -178,8 +179,30 @@ def load_targets(
 
 def _read_target(settings: BackupSettings, archive: Archive, name: str) -> TargetHistory:
     if name in ("", LATEST):
-        return TargetHistory(settings, archive, load_history(settings, archive))
+        return TargetHistory(settings, archive, _without_clones(settings, load_history(settings, archive)))
     return TargetHistory(settings, archive, *find_backup(settings, archive, name))
+
+
+def _without_clones(settings: BackupSettings, history: ClusterHistory) -> ClusterHistory:
+    """Leave out the timelines that the cluster has outlived but not yet taken back, unless the command names one."""
+    if not (cluster_id := settings.session.recorded_id):
+        return history
+    of_clones = outlived_timelines(history, cluster_id)
+    if not of_clones and displaced_timeline(history, ClusterIdentity(cluster_id=cluster_id)) and _serves(settings):
+        of_clones = outlived_timelines(history, cluster_id, time.time())
+    if not of_clones or any(settings.timeline in (stored.label, stored.timeline.id) for stored in of_clones):
+        return history
+    return replace(history, timelines=history.timelines[: -len(of_clones)])
+
+
+def _serves(settings: BackupSettings) -> bool:
+    """Whether the cluster with the cluster file's ID has a leader now."""
+    session = settings.session
+    try:
+        status = session.call(session.client.maintenance.status(timeout=session.timeout_s))
+    except Problem:
+        return False
+    return bool(status.leader) and f"{status.header.cluster_id:x}" == session.recorded_id
 
 
 def _queued_for(target: TargetHistory) -> dict[Item, Path]:

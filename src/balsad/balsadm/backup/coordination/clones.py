@@ -70,13 +70,14 @@ def has_kept_its_leader(target: Target, stored: StoredTimeline, position: Positi
     return position.term == newest_anchor(open_for_writing(target, stored), stored).term
 
 
-def outlived_timelines(history: ClusterHistory, cluster_id: str) -> list[StoredTimeline]:
+def outlived_timelines(history: ClusterHistory, cluster_id: str, served_s: float | None = None) -> list[StoredTimeline]:
     """The timelines after a cluster's own last timeline, if this machine has seen it serve since they began.
 
-    They are a clone's, but are not marked until the cluster's next backup.
+    They are a clone's, but are not marked until the cluster's next backup. `served_s` overrides this machine's record.
     """
     own = displaced_timeline(history, ClusterIdentity(cluster_id=cluster_id))
-    served_s = None if own is None else last_served_s(cluster_id)
+    if own is not None and served_s is None:
+        served_s = last_served_s(cluster_id)
     if own is None or served_s is None:
         return []
     later = history.timelines[history.timelines.index(own) + 1 :]
