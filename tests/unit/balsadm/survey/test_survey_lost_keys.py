@@ -11,6 +11,7 @@ from balsad.balsadm.history.comparing.comparison import KeySet, compare, pack_en
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.survey.judgement import Judgement
+from balsad.balsadm.survey.member_files.auth_and_leases import StateMark
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.sampled_writes import Sample
@@ -51,6 +52,15 @@ def test_the_loss_of_another_history_does_not_begin_at_the_end_of_the_snapshot()
 
     assert (kept.lacks(MEMBER).kind, lost.keys[0].own.names) == (LossKind.HISTORY, ("/orders/0",))
     assert of_plain(LostWrites, to_plain(lost)) == lost
+
+
+def test_a_member_of_another_history_still_loses_its_newer_users():
+    member = replace(MEMBER, state=StateMark(auth_revision=5, auth_digest="2"))
+    estimate = KeptSnapshot(SnapshotMark(revision=20, state=StateMark(auth_revision=3, auth_digest="1")), [member])
+
+    loss = corrected(estimate, shared().beat(13), shared().create("/orders/", 1).beat(42)).lacks(member)
+
+    assert (loss.kind, loss.auth) == (LossKind.HISTORY, True)
 
 
 def test_logged_writes_that_change_no_key_are_no_loss_until_the_member_accepts_more():

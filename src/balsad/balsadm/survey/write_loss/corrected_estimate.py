@@ -79,7 +79,8 @@ class ComparedKept(Kept):
         if is_proven_loss(estimated):
             return None if self._has_lost_no_key(position) else estimated
         if self._has_other_history(position):
-            return whole_history(position)
+            loss = whole_history(position)
+            return replace(loss, auth=estimated.auth) if loss and estimated else loss
         # The estimate has only counted revisions, which may be just a bound, and the keys prove no lost write.
         if estimated is not None and self._looks_like_earlier_state(position):
             return _without_revisions(estimated)

@@ -99,7 +99,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.serving": "{members:and} still {members:serves|serve}: writes until the stop can be lost too.",
     "loss.unexamined": "The data of {members:and} is missing or unreachable. Writes that only this data had are lost; their number is unknown.",
     "loss.incomplete": "What can be read of the files of {members:and} may not include every acknowledged write. Any others are lost; their number is unknown.",
-    "loss.v2": "Lost writes: {member} has {count} keys of the v2 API that the source lacks or has with another value, below {prefixes}. They remain only in its old data.",
+    "loss.v2": "Lost writes: {member} has {count} {count:key|keys} of the v2 API that the source lacks or has with another value, below {prefixes}. {count:It remains|They remain} only in its old data.",
     "loss.v2-unknown": "Lost writes: {member} has keys of the v2 API in damaged files. Those that cannot be read are lost; their number is unknown.",
     "state-loss.none": "No change to a lease, a user or a role is lost.",
     "state-loss.auth": "Newer users, roles and passwords of {members:and} are lost, and deleted ones return.",

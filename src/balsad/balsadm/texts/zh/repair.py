@@ -224,7 +224,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.old-data-takes-space": "{member} 的新数据需要 {host} 上的 {path} 有 {needed} 的空间，但只有 {free} 可用。它的旧数据在那里占用了 {own}，而 balsadm 从不删除旧数据。未做任何更改。其他成员仍构成多数派，因此可以停止 {member}，把旧数据移到另一块磁盘，然后再次运行此命令：$ {commands}\n`balsadm recover clean` 可删除以往修复移到一旁的数据。",
     "problem.source-over-quota": "{name} 经压缩和碎片整理后仍需 {size}，而成员的配额为 {quota}，集群将拒绝写入。未做任何更改。请调大所有成员的 --quota-backend-bytes，重启后重试。",
     "finding.restored-over-quota": "恢复后的数据库超出配额，集群拒绝写入。¶请调大所有成员的 --quota-backend-bytes 或删除部分键，然后运行：",
-    "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。集群现在使用所恢复数据中的用户和密码。请运行 `{next}` 继续，并加上 --user NAME:PASSWORD 或 --cacert FILE --cert FILE --key FILE。",
+    "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。集群现在使用所恢复数据中的用户和密码。请运行 `{next}` 继续，并加上 --user NAME:PASSWORD 或 --cacert FILE --cert FILE --key FILE。之后请重新设置密码，或把恢复后的密码写入 `password-file`，否则备份会失败。",
     "problem.members-not-joined": "集群正由 {serving:and} 提供服务，并保留全部写入。{members:and} 尚未加入。请先排除上述原因，再继续操作。",
     "problem.member-exits": "{member} 启动后即退出。",
     "problem.peer-port-dropped": "{member} 正在运行，但 {other} 的主机无法连接 {url}。请检查防火墙和 listen-peer-urls 配置。",
