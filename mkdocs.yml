@@ -56,7 +56,6 @@ nav:
       - guides/change-addresses.md
       - guides/rolling-restart.md
       - guides/upgrade.md
-      - guides/upgrade-balsad.md
       - guides/try-balsad.md
   - Repair:
       - guides/recover.md

@@ -102,7 +102,7 @@ TEXTS: Final[dict[str, str]] = {
     "clients.restart": "请重启曾连接到 {member} 的客户端。它们可能缓存了该成员被丢弃的数据，其 watch 也可能漏掉变更。",
     "clients.before-restore": "请先停止使用该集群的应用：继续运行的应用可能会覆盖数据。",
     "clients.after-restore": "请重启使用该集群的应用：它们可能仍按被丢弃的数据行事，或已丢失自己的键。",
-    "clients.after-rebuild": "请重启无法从压缩中自行恢复的客户端（如 etcd 的 gRPC resolver）。",
+    "clients.after-rebuild": "请重启在历史版本被压缩后不会重新读取数据的客户端（如 etcd 的 gRPC resolver）。",
     "clients.restart-kubelets": "其他节点可能缓存了 {member} 被丢弃的数据。请重启 watch API 的 Pod（如 kube-proxy 和 CoreDNS），并在 {members:and} 以外的每个节点上运行：",
     "finding.apiserver-down": "etcd 正常，但 {about} 的 Kubernetes API server 重启后仍未就绪（{reason}）。¶查找原因：",
     "problem.apiserver-not-back": "etcd 正常，但 {member} 的 Kubernetes API server 重启后仍未就绪（{reason}），因此没有重启 {other} 的 API server。其日志位于该主机的 /var/log/pods 下。",
