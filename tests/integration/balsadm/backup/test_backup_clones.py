@@ -103,7 +103,8 @@ def test_a_full_backup_takes_the_timeline_back_without_a_guard(scene):
     assert scene.labels() == ["1"]
 
 
-def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_path, monkeypatch):
+@pytest.mark.parametrize("has_id", [True, False])
+def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_path, monkeypatch, has_id):
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setattr(clones, "CLOCK_TOLERANCE_MS", 0)
@@ -113,9 +114,10 @@ def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_
     scene.guard(prod.url, "job").take_backup()
     scene.rebuild(prod.url, id_of(clone))
     scene.guard(clone.url, "copy").take_backup()
-    (tmp_path / "clusters.toml").write_text(
-        f'[clusters.prod]\nid = "{id_of(prod)}"\nendpoints = ["{prod.url}"]\nbackup.target = "{scene.target.url}"\n'
-    )
+    cluster = f'[clusters.prod]\nendpoints = ["{prod.url}"]\nbackup.target = "{scene.target.url}"\n'
+    (tmp_path / "clusters.toml").write_text(cluster + f'id = "{id_of(prod)}"\n' * has_id)
+    if not has_id:
+        balsadm("-C", "prod", "status")  # it records the members, as `backup run` does
 
     def restored(name, *flags):
         assert balsadm("-C", "prod", "restore", "latest", "--to-file", tmp_path / name, *flags).code == 0

@@ -185,24 +185,29 @@ def _read_target(settings: BackupSettings, archive: Archive, name: str) -> Targe
 
 def _without_clones(settings: BackupSettings, history: ClusterHistory) -> ClusterHistory:
     """Leave out the timelines that the cluster has outlived but not yet taken back, unless the command names one."""
-    if not (cluster_id := settings.session.recorded_id):
+    session = settings.session
+    if not (cluster_id := session.recorded_id or next((seen.cluster_id for seen in session.recorded[-1:]), "")):
         return history
     of_clones = outlived_timelines(history, cluster_id)
-    if not of_clones and displaced_timeline(history, ClusterIdentity(cluster_id=cluster_id)) and _serves(settings):
+    if (
+        not of_clones
+        and displaced_timeline(history, ClusterIdentity(cluster_id=cluster_id))
+        and _serves(settings, cluster_id)
+    ):
         of_clones = outlived_timelines(history, cluster_id, time.time())
     if not of_clones or any(settings.timeline in (stored.label, stored.timeline.id) for stored in of_clones):
         return history
     return replace(history, timelines=history.timelines[: -len(of_clones)])
 
 
-def _serves(settings: BackupSettings) -> bool:
-    """Whether the cluster with the cluster file's ID has a leader now."""
+def _serves(settings: BackupSettings, cluster_id: str) -> bool:
+    """Whether the cluster with this ID has a leader now."""
     session = settings.session
     try:
         status = session.call(session.client.maintenance.status(timeout=session.timeout_s))
     except Problem:
         return False
-    return bool(status.leader) and f"{status.header.cluster_id:x}" == session.recorded_id
+    return bool(status.leader) and f"{status.header.cluster_id:x}" == cluster_id
 
 
 def _queued_for(target: TargetHistory) -> dict[Item, Path]:
