@@ -669,6 +669,20 @@ def test_a_member_that_does_not_report_its_used_size_is_not_fragmented():
     assert diagnose(with_member(3, in_use=0), ["fragmented"]) == []
 
 
+@pytest.mark.parametrize("plain_count", [1, 2])
+def test_an_unfinished_move_to_tls_gets_only_the_advice_to_finish_it(plain_count):
+    def halfway(peer, is_plain):
+        client_urls = (*peer.client_urls, peer.client_urls[0].replace("https:", "http:"))
+        peer_url = peer.peer_urls[0].replace("https:", "http:" if is_plain else "https:")
+        return replace(peer, client_urls=client_urls, peer_urls=(peer_url,))
+
+    members = tuple(halfway(peer, index < plain_count) for index, peer in enumerate(HEALTHY.members))
+
+    findings = diagnose(replace(HEALTHY, members=members), ["url-scheme", "open-to-all"])
+
+    assert [str(finding.remedy) for finding in findings] == ["balsadm secure"]
+
+
 def test_correcting_a_scheme_keeps_all_peer_urls():
     facts = with_member(2, peer_urls=("http://10.0.0.32:2380", "http://10.0.1.32:2380"))
 

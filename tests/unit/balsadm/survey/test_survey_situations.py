@@ -38,6 +38,7 @@ from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.key_histories import History
 from tests.kit.balsadm.surveys import (
     CLONE,
+    CORRECTION,
     EXAMINED,
     EXAMPLES,
     FORKED,
@@ -373,3 +374,22 @@ def test_a_dropped_member_is_one_situation_on_its_host_and_with_the_cluster_file
 
     assert (with_file.id, with_file.command, with_file.action) == (on_host.id, on_host.command, None)
     assert uncompared.id is SituationId.UNEXPLAINED
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        *(survey(state, "up", "up") for state in ("stopped", "off", "empty", "damaged")),
+        survey("up", "up", "up", alarms={"1": "NOSPACE"}),
+    ],
+)
+def test_a_serving_member_is_corrected_after_the_repairs_that_its_restart_needs(facts):
+    assert situations(replace(facts, corrections=(CORRECTION,))) == situations(facts)
+
+
+def test_a_serving_member_is_corrected_together_with_one_that_its_correction_starts():
+    first = replace(CORRECTION, host=replace(CORRECTION.host, name="m1"))
+
+    way_out, *_ = situations(survey("stopped", "up", "up", corrections=(first, CORRECTION)))
+
+    assert way_out.action.started == ("m1", "m3")

@@ -78,9 +78,18 @@ def is_explained(finding: Finding, facts: Facts, ids: Sequence[str]) -> bool:
 
 def url_scheme(facts: Facts) -> Iterator[Finding]:
     """Report a mix of http and https: among the members, or between them and the endpoints or local flags."""
+    if _is_moving_to_tls(facts):
+        return
     yield from _schemes_among_members(facts)
     yield from _schemes_of_endpoints(facts)
     yield from _schemes_in_local_flags(facts)
+
+
+def _is_moving_to_tls(facts: Facts) -> bool:
+    """Whether `secure` has moved only some peers. `open-to-all` says how to finish; a `member update` would harm."""
+    peer_schemes = {_scheme_of(url) for member in facts.members for url in member.peer_urls}
+    client_schemes = [set(map(_scheme_of, member.client_urls)) for member in facts.members]
+    return all(schemes == {"http", "https"} for schemes in (peer_schemes, *client_schemes))
 
 
 def _schemes_among_members(facts: Facts) -> Iterator[Finding]:

@@ -35,7 +35,9 @@ from balsad.balsadm.operations.restart.peer_urls import new_peer_urls, require_d
 from balsad.balsadm.operations.restart.plan import RestartPlan
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_member, inspect_members
+from balsad.balsadm.survey.setting_comparison import unapplied_settings
 from balsad.balsadm.survey.table.actions import CorrectSettings
+from balsad.balsadm.texts import Note
 from balsad.base.go.sizes import humanize_bytes
 from balsad.server.config.flag_table import FLAGS
 
@@ -108,6 +110,9 @@ def plan_restart(
     if unknown:
         raise Problem("setting-unknown", code=USAGE, name=min(unknown))
     announce(output, members, changes)
+    for member in selected:
+        if edits := [name for name in unapplied_settings(member) if name not in settings]:
+            output.add_plan(Note("restart.applies-edits", {"member": member.name, "names": ", ".join(edits)}))
     return RestartPlan(
         changes=tuple(change for change in changes if change.host.name not in down),
         revived=tuple(change for change in changes if change.host.name in down),

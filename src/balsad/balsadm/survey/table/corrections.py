@@ -5,6 +5,7 @@
     has a quorum, or then has one        restart, and get their old files back unless they serve
     needs more than that                 only get their new files; the next survey finds what else they need
 
+A member that serves needs a rolling restart, so its correction waits until the rest of the cluster is repaired.
 Hosts without data look the same whether the cluster is new or its data was removed, so only the operator can tell.
 """
 
@@ -13,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState
@@ -24,12 +26,12 @@ from balsad.balsadm.survey.table.situation import Situation, SituationId, offere
 
 def wrong_settings(case: Case) -> Iterator[Situation]:
     """Apply the table above."""
-    facts, corrections = case.facts, case.facts.corrections
+    facts, corrections = case.facts, _possible_now(case)
     if not corrections or case.answers.source:
         return
     names = tuple(correction.name for correction in corrections)
     if not facts.is_unformed:
-        action = CorrectSettings(corrections, started=_started(case))
+        action = CorrectSettings(corrections, started=tuple(name for name in _started(case) if name in names))
         yield repaired_by(action, SituationId.WRONG_SETTINGS, *names)
     elif _may_be_new(facts):
         action = CorrectSettings(corrections, started=names, founds_cluster=True)
@@ -38,6 +40,19 @@ def wrong_settings(case: Case) -> Iterator[Situation]:
         else:
             situation = offered(action, SituationId.WRONG_SETTINGS, *names).with_facts(variant="new")
             yield replace(situation, otherwise=recover_with("--from", "FILE"))
+
+
+def _possible_now(case: Case) -> tuple[Correction, ...]:
+    """Leave out the members that serve, while the gate of a rolling restart would refuse them."""
+    facts, started = case.facts, _started(case)
+    revived = {_member_of(facts, correction) for correction in facts.corrections if correction.name in started}
+    is_whole = all(
+        not member.is_learner and (member.health.is_serving or member.name in revived) for member in facts.members
+    )
+    if is_whole and not facts.alarms:
+        return facts.corrections
+    serving = {member.name for member in facts.members if member.health is Health.HEALTHY}
+    return tuple(correction for correction in facts.corrections if _member_of(facts, correction) not in serving)
 
 
 def _may_be_new(facts: Facts) -> bool:

@@ -46,6 +46,7 @@ TEXTS: Final[dict[str, str]] = {
     "restart.edited": "Changed the stored settings of {members}.",
     "step.enable-unit": "have {member} start when {host} boots",
     "step.reload-unit": "have systemd on {host} read the edited unit of {member}",
+    "restart.applies-edits": "The restart of {member} also applies earlier edits of its files: {names}.",
     "restart.nothing": "The members already run with these settings. Nothing was changed.",
     "roll.files-restored": "The previous files of {members} were restored.",
     "help.settings": "Show the members' running and stored settings, the differences first",

@@ -46,6 +46,7 @@ TEXTS: Final[dict[str, str]] = {
     "restart.edited": "已更改 {members} 的已存储设置。",
     "step.enable-unit": "让 {member} 在 {host} 开机时启动",
     "step.reload-unit": "让 {host} 上的 systemd 读取 {member} 已修改的 unit",
+    "restart.applies-edits": "重启 {member} 时，之前对其文件所做的修改也会生效：{names}。",
     "restart.nothing": "成员已在使用这些设置。未做任何更改。",
     "roll.files-restored": "已恢复 {members} 之前的文件。",
     "help.settings": "显示各成员运行中和已存储的设置，差异在前",
