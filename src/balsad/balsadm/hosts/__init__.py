@@ -16,6 +16,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
                                       questions and changes that are the same for every kind of host
     usage.py                          the CPU, memory, volumes and sockets of a member's process
     client_traffic.py, api_servers.py   who uses a member, and how; client_files.py has the TLS files for that
+    config_age.py                     whether a config file was modified after its member started
     mounts.py                         whether the disks of a member's data and WAL are mounted
     defragmentation.py                the space for a defragmentation, and the files that a failed one leaves
     owner_records.py                  the user that a member with a start command was last seen running as

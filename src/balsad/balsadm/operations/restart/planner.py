@@ -19,6 +19,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.config_age import newer_config_file
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES, NoSupervisor, reinspect
@@ -198,6 +199,8 @@ def _runs_with(member: Installation, settings: Changes, members: Sequence[Member
     """Whether a healthy member has these settings in its files, in its process and in the member list."""
     is_healthy = any(status.name == member.name and status.is_healthy for status in members)
     if not is_healthy or member.problem is not None or member.running is None or member.unapplied_settings():
+        return False
+    if newer_config_file(member):
         return False
     if any(value is None and name in member.running.flags for name, value in settings.items()):
         return False

@@ -15,6 +15,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.config_age import newer_config_file
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
@@ -48,7 +49,20 @@ def inspect_ready(cluster: ClusterClient) -> tuple[list[MemberStatus], list[Inst
     """The members of a healthy cluster, with the leader last."""
     statuses = check_ready(cluster)
     found = {member.name: member for member in inspect_members(cluster.session, cluster)}
-    return statuses, [found[status.name] for status in statuses]
+    members = [found[status.name] for status in statuses]
+    on_all(members, _require_known_settings)
+    return statuses, members
+
+
+def _require_known_settings(member: Installation) -> None:
+    """Refuse a member whose config file may show more TLS than its process has, as after a power cut."""
+    if not (path := newer_config_file(member)):
+        return
+    has_peer_tls = not any(map(wanted.is_plain, wanted.peer_urls(_running_flags(member))))
+    if has_peer_tls and any(map(wanted.is_plain, member.host.peer_urls)):
+        return  # the plan restarts it, and must update the member list with that
+    problem = Problem("secure-config-newer", code=REFUSED, member=member.name, path=path)
+    raise problem.suggest(balsadm("restart", member.name))
 
 
 def plan_tls(

@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.secure-installer": "{member} was installed by {installer}, whose next run would undo the move to TLS. Nothing was changed. Enable TLS in its configuration.",
     "problem.secure-old-release": "{member} runs etcd {version}, which may stop serving plain HTTP at a port with TLS. Nothing was changed. Upgrade to 3.5 first.",
     "problem.secure-unapplied": "The files of {member} have settings that are not in effect: {names}. Nothing was changed. Apply or revert them first.",
+    "problem.secure-config-newer": "{path} was modified after {member} started, so its settings may not be in effect. Nothing was changed. Restart the member, then repeat this command.",
     "problem.secure-setting": "{member} has settings with which balsadm cannot move it to TLS safely: {names}. Nothing was changed.",
     "problem.secure-shared-host": "Several members run on one host, and this command needs a host for each. Nothing was changed.",
     "problem.secure-unknown-ca": "No file of the cluster has the CA that signed {file}, so balsadm cannot issue matching certificates. Nothing was changed.",

@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.secure-installer": "{member} 由 {installer} 安装，其下次运行会撤销向 TLS 的迁移。未做任何更改。请在它的配置中启用 TLS。",
     "problem.secure-old-release": "{member} 运行 etcd {version}，该版本在端口启用 TLS 后可能不再提供明文 HTTP。未做任何更改。请先升级到 3.5。",
     "problem.secure-unapplied": "{member} 的文件中有尚未生效的配置：{names}。未做任何更改。请先应用或还原这些配置。",
+    "problem.secure-config-newer": "{path} 在 {member} 启动后被修改过，其中的配置可能尚未生效。未做任何更改。请重启该成员，然后再次运行此命令。",
     "problem.secure-setting": "{member} 的以下配置使 balsadm 无法安全地将其迁移到 TLS：{names}。未做任何更改。",
     "problem.secure-shared-host": "多个成员运行在同一台主机上，而此命令要求每个成员各有一台主机。未做任何更改。",
     "problem.secure-unknown-ca": "集群的文件中没有签发 {file} 的 CA，因此 balsadm 无法签发与之匹配的证书。未做任何更改。",
