@@ -192,6 +192,10 @@ def main():
             elif not is_corrected(hosts[places[0]], members):
                 missed.append(f"{name} is not corrected")
                 print(f"NOT CORRECTED: {name}", flush=True)
+            elif (name, style) == ("joins_as_new", "yaml"):
+                hosts["m1"].run("echo 'quota-backend-bytes: 3000000000' >> /etc/etcd/etcd.yml")
+                for command in ("doctor", "settings"):
+                    assert "was modified after m1 started" in run(hosts["m1"], command).stdout
     assert not missed, missed
 
 

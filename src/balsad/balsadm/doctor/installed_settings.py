@@ -11,9 +11,11 @@ from dataclasses import replace
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.doctor.drift import find_drift
 from balsad.balsadm.hosts.api_servers import ApiServer, read_api_servers
+from balsad.balsadm.hosts.config_age import newer_config_file
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -37,12 +39,21 @@ def with_setting_findings(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
             if command := supervisor_of(member.host).enable_command():
                 place = {"host": member.host.place}
                 found.append(Finding(id="not-enabled", about=member.name, remedy=command, facts=place))
+            found += newer_config(member)
             found += outdated_api_servers(facts, member.host.place, read_api_servers(member.host))
         return found
 
     with without_prompts():
         on_hosts = [finding for found in on_all(members, examine_host) for finding in found]
     return replace(facts, host_findings=(*facts.host_findings, *find_drift(members), *on_hosts))
+
+
+def newer_config(member: Installation) -> list[Finding]:
+    """A process does not show what it has read from a config file, so an edit can only be suspected. Raises Problem."""
+    if not (path := newer_config_file(member)):
+        return []
+    remedy = balsadm("restart", member.name)
+    return [Finding(id="config-newer", severity="info", about=member.name, remedy=remedy, facts={"path": path})]
 
 
 def outdated_api_servers(facts: Facts, host: str, servers: Sequence[ApiServer]) -> Iterator[Finding]:

@@ -186,7 +186,8 @@ class Output:
         self.show_plan(())
         page = self._page
         self._print_part("next", page.next_steps)
-        heading = [Note("next.later", {})] if page.later_steps and page.part == "next" else []
+        has_step = any(not isinstance(step, NextStep) or step.command for step in page.later_steps)
+        heading = [Note("next.later", {})] if has_step and page.part == "next" else []
         self._print_part("later", [*heading, *page.later_steps])
         page.next_steps, page.later_steps = [], []
 

@@ -255,7 +255,7 @@ def test_each_check_has_a_planted_fault() -> None:
         "setting-unapplied",
         "apiserver-few-members",
     }  # test_doctor_drift.py
-    elsewhere |= {"not-enabled"}  # scenario_mistakes.py
+    elsewhere |= {"not-enabled", "config-newer"}  # scenario_mistakes.py
     elsewhere |= {"peer-port-open"}  # test_certs_client_certificate.py
     elsewhere |= {"broken-link", "gateway-off"}  # test_survey_links.py, test_interop_gateway.py
     elsewhere.add("election-closed")  # test_restored_leases.py

@@ -7,8 +7,10 @@ from itertools import groupby
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import connect
+from balsad.balsadm.doctor.installed_settings import newer_config
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.survey_cache import surveying_once
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.inputs import Depth, visiting_hosts
 from balsad.balsadm.survey.member_search.member_hosts import inspect_members
@@ -22,6 +24,7 @@ def run(context: Context) -> None:
     context.announce_cluster()
     with visiting_hosts(Depth.ALL_HOSTS, may_prompt=True), surveying_once():
         members = inspect_members(context.session, connect(context.session, may_be_down=True), with_unstarted=True)
+        edited = [finding for found in on_all(members, newer_config) for finding in found]
     members.sort(key=lambda member: member.name)
     settings = [setting for setting in compare_settings(members) if not names or setting.name in names]
     unset = [name for name in names if all(setting.name != name for setting in settings)]
@@ -33,6 +36,7 @@ def run(context: Context) -> None:
         output.say(f"settings.{agreement.name.lower()}")
         rows = [row for setting in group for row in _rows(context, setting)]
         output.table(("setting", "member", "value", "stored-in"), rows, header=True)
+    output.report(*edited)
     if unset:
         output.say("settings.unset", names=", ".join(unset))
     for member in members:

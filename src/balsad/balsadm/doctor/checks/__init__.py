@@ -253,6 +253,7 @@ CHECKS: Final[dict[str, Check]] = {
     **_from_hosts("setting-differs", severity=WARNING),
     **_from_hosts("setting-unapplied", severity=WARNING),
     **_from_hosts("not-enabled", severity=WARNING),
+    **_from_hosts("config-newer", severity=INFO),
     **_from_hosts("apiserver-few-members", severity=WARNING),
     "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
     "fragmented": Check(resources.fragmented, severity=WARNING),

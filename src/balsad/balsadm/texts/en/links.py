@@ -70,6 +70,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-open.peer-port.plain": "{about} accepts peers without a certificate at {url}, unlike {others}. ¶To see where that is set:",
     "finding.setting-differs": "{about} runs with {values}, unlike other members. The smallest quota or limit stops writes, and timeouts and compaction change with the leader. ¶To align it:",
     "finding.setting-unapplied": "The stored settings of {about} differ from those that it runs with: {names}. They take effect at its next start. ¶To apply them now:",
+    "finding.config-newer": "{path} was modified after {about} started, so it may run with other settings than that file has. ¶To apply them now:",
     "finding.apiserver-few-members": "Of the URLs of the Kubernetes API server on {about}, only that of {member} is a member's, so it stops when {member} does. ¶Give it this flag, and restart it:",
     "situation.blocked.new": "If this is a new cluster, nothing is lost. ¶Correct that, and then run:",
     "otherwise.blocked.new": "If it has had data, start nothing. Mount its disk, or restore a snapshot: {command}",

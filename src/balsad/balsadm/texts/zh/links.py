@@ -70,6 +70,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-open.peer-port.plain": "与 {others} 不同，{about} 在 {url} 上接受没有证书的 peer 连接。¶查看该设置的位置：",
     "finding.setting-differs": "{about} 以 {values} 运行，与其他成员不同。最小的配额或限制会使写入停止，超时和压缩则随 leader 而变。¶使其一致：",
     "finding.setting-unapplied": "{about} 已存储的设置与其运行中的设置不同：{names}。它们会在下次启动时生效。¶立即应用：",
+    "finding.config-newer": "{path} 在 {about} 启动后被修改过，因此它运行时的设置可能与该文件不同。¶立即应用：",
     "finding.apiserver-few-members": "{about} 上 Kubernetes API server 的 URL 中只有 {member} 的属于成员，因此 {member} 停止时它也会停止。¶请为它设置此参数并重启：",
     "situation.blocked.new": "如果这是新集群，则没有任何损失。¶请更正该问题，然后运行：",
     "otherwise.blocked.new": "如果它曾有数据，请不要启动任何成员，而应挂载其磁盘或恢复快照：{command}",
