@@ -66,6 +66,11 @@ def _advertise_old_address(operator, task):
     _restart_with(operator, host, host.settings_path, r"(ADVERTISE_PEER_URLS=.*//)[\d.]+", rf"\g<1>{host.address}")
 
 
+def _advertise_only_plain_url(operator, task):
+    host = operator.hosts["m1"]
+    _restart_with(operator, host, host.settings_path, r"(ADVERTISE_CLIENT_URLS=.*?),https://[\d.:]+", r"\g<1>")
+
+
 def _delete_cluster_file(operator, task):
     Path(operator.workstation.directory, operator.workstation.cluster_file).unlink()
 
@@ -77,6 +82,9 @@ CASES = {
     "rebuild": Case(SCENARIOS["restore-single"], "goal-other-data", "stop-all|place-all|compare-all"),
     "restart": Case(
         Scenario("restart", tasks.set_quota, size=1), "settings-not-applied", last_step=".*:m1", undo=_set_old_quota
+    ),
+    "secure": Case(
+        SCENARIOS["secure"]._replace(size=1), "goal-not-secure", last_step=".*:peers:m1", undo=_advertise_only_plain_url
     ),
     "upgrade": Case(
         Scenario("upgrade", tasks.upgrade, size=2),

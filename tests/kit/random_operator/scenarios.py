@@ -1,5 +1,6 @@
 """The situations in which sabotage.py runs each kind of operation."""
 
+import re
 import shutil
 import ssl
 from collections.abc import Callable
@@ -168,6 +169,14 @@ def create_cluster(operator, names):
     return Task([*arguments, *operator.timeout], sorted(operator.hosts), is_recorded, observe_result=trust_new_ca)
 
 
+def secure(operator, names):
+    def has_peer_tls():
+        hosts = [operator.hosts[name] for name in names]
+        return all(re.search(r"LISTEN_PEER_URLS=\W?https", host.read(host.settings_path)) for host in hosts)
+
+    return Task(["secure", *operator.timeout], names, has_peer_tls)
+
+
 def clean(operator, names):
     def is_clean():
         return not any(any(host.path("/srv/data").glob("member.*")) for host in operator.hosts.values())
@@ -193,6 +202,7 @@ SCENARIOS = {
     "restart": Scenario("restart", restart_all),
     "restart-stopped": Scenario("restart", revive),
     "restart-full": Scenario("restart", raise_quota_of_full_cluster),
+    "secure": Scenario("secure", secure),
     "upgrade": Scenario("upgrade", tasks.upgrade),
     "upgrade-finalize": Scenario("upgrade", _end_upgrade("--finalize", "3.6"), size=2, earlier=(tasks.upgrade,)),
     "upgrade-rollback": Scenario("upgrade", _end_upgrade("--rollback", "3.5"), size=2, earlier=(tasks.upgrade,)),

@@ -25,7 +25,7 @@ _VALUE_NAMES: Final = {
     name: value_name
     for value_name, names in {
         "SCOPE": "open-election",
-        "FILE": "to-file ca-key cacert cert key identity metrics-file ui-cert ui-key log etcd",
+        "FILE": "to-file ca-cert ca-key cacert cert key identity metrics-file ui-cert ui-key log etcd",
         "DIR": "to-dir program-dir root print csr",
         "DURATION": "every once-per max-age max-lag keep-within keep-changes observe older-than timeout within "
         "duration window keep-replaced",

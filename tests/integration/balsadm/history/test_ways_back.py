@@ -15,6 +15,7 @@ import pytest
 
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import declared
+from balsad.balsadm.commands.flags import common_flags
 from balsad.client.sync import Client
 from balsad.errors import RequestError, UserEmptyError
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -278,7 +279,7 @@ NO_WAYS = {
     *("recover", "recover resume", "guard"),  # they run the commands above
     "k8s undo",  # it writes only Kubernetes' objects, as a rollback does
     *("recover member", "recover space", "recover leader", "recover abandon", "recover clean", "k8s delete"),
-    *("check-disk", "protect", "restart", "upgrade", "demo"),
+    *("check-disk", "protect", "restart", "secure", "upgrade", "demo"),
 }
 GROUPS_WITHOUT_WAYS = ("backup ", "certs ", "cluster ", "member ", "guard ", "demo ")
 OPTIONS_OF_RESTORE = {
@@ -289,7 +290,8 @@ OPTIONS_OF_RESTORE = {
 
 def test_each_command_that_changes_anything_is_listed():
     commands = {name for name, command in declared().items() if command.changes}
-    commands |= {f"restore --{flag}" for flag in declared()["restore"].flags.flags.keys() - OPTIONS_OF_RESTORE}
+    options = {*OPTIONS_OF_RESTORE, "help", *(flag.name for flag in common_flags())}  # inherited on first use
+    commands |= {f"restore --{flag}" for flag in declared()["restore"].flags.flags.keys() - options}
     assert {name for name in commands if not name.startswith(GROUPS_WITHOUT_WAYS)} == WAYS.keys() | NO_WAYS
 
 
