@@ -250,7 +250,7 @@ def test_the_balsadm_package_never_displaces_the_server(order: tuple[str, str], 
     (alone,) = packages.build(top, tmp_path, source.read(), ["deb"], packages.BALSADM)
     root = tmp_path / "root"
     (root / "var/lib/dpkg").mkdir(parents=True)
-    dpkg = ("dpkg", f"--root={root}", f"--log={tmp_path}/log", "--force-bad-path")
+    dpkg = ("dpkg", f"--root={root}", f"--log={tmp_path}/log", "--force-bad-path,script-chrootless")
 
     for name in order:
         said(*dpkg, "--unpack", alone if name == "balsadm" else made / "new.deb")
