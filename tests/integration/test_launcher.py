@@ -79,7 +79,7 @@ def test_the_process_has_the_programs_name(programs: Path) -> None:
         [programs / "etcdctl", "txn"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
     ) as waiting:
         assert waiting.stdin and waiting.stdout
-        waiting.stdin.write(b"nonsense\n")
+        waiting.stdin.write(b"nonsense\n\n")
         waiting.stdin.flush()
         waiting.stdout.readline()  # the refusal: it runs
         name = Path(f"/proc/{waiting.pid}/comm").read_text()
