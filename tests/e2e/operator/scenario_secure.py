@@ -97,8 +97,9 @@ def both_steps(hosts):
     require_all_writes(third)
     assert not serves(third, f"{PLAIN},http://127.0.0.1:2379")
     assert not serves(third, TLS, "--cacert /tmp/app/ca.pem")
-    peer = f"curl -sS --cacert /tmp/app/ca.pem --cert /tmp/app/app.pem --key /tmp/app/app-key.pem https://{ADDRESSES['m1']}:2380/members"
+    peer = f"curl -sS --http1.1 {FILES} https://{ADDRESSES['m1']}:2380/members"
     assert third.finish(peer).returncode
+    assert "m1" in third.run(peer.replace("/tmp/app/app", "/etc/etcd/tls/member")), "a member may use that port"
     assert json.loads(run(third, "secure --yes -w json 2> /dev/null #").stdout)["result"]["restarted"] == []
     assert "all 3 voting members serve" in run(second, "status").stdout
 
