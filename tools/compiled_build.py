@@ -68,10 +68,8 @@ MODULES = """
     server/core/maintenance/{quota,unsynced_watchers}
     server/peer/{codec,exchange,remote_peer,stream_writer,transport}
     server/api/v3/{kv,interceptor,watch} server/api/audit/entries server/api/{load_counters,slow_calls}
-    sim/rpc
 """
-"""The compiled modules: code that runs for every request, entry, key, page or event. `sim/rpc` is included because its
-calls inherit from compiled classes.
+"""The compiled modules: code that runs for every request, entry, key, page or event.
 
 Protocols (`protocols`) are excluded: a compiled class is checked by its exact type, any other is looked up by name.
 """

@@ -139,7 +139,8 @@ def _python_files(path: Path) -> list[Path]:
 
 
 def test_layout_files_are_short_enough_to_read() -> None:
-    lengths = {str(path.relative_to(SOURCE)): path.read_bytes().count(b"\n") for path in _written_files()}
+    files = [*_written_files(), *_python_files(ROOT / "sim")]
+    lengths = {str(path.relative_to(ROOT)): path.read_bytes().count(b"\n") for path in files}
     too_long = [f"{name}: {count} lines" for name, count in lengths.items() if count > LINES_MAX]
     assert not too_long, _names(too_long)
 

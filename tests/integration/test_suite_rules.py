@@ -235,5 +235,6 @@ def test_ruff_checks_all_sources_and_tests():
     command = [sys.executable, "-m", "ruff", "check", "--show-files", "--no-cache"]
     listed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     checked = {Path(line) for line in listed.splitlines()}
-    files = {path for directory in ("src", "tests", "bench") for path in (ROOT / directory).resolve().rglob("*.py")}
+    directories = ("src", "sim", "tests", "bench")
+    files = {path for directory in directories for path in (ROOT / directory).resolve().rglob("*.py")}
     assert {path for path in files - checked if not path.name.endswith("_pb2.py")} == set()

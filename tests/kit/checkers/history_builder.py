@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsad.sim.history import (
+from sim.history import (
     DONE,
     REFUSED,
     UNKNOWN,
@@ -14,7 +14,7 @@ from balsad.sim.history import (
     WatchMessage,
     WatchSession,
 )
-from balsad.sim.requests import (
+from sim.requests import (
     Delete,
     DeleteResult,
     KeyValue,

@@ -15,9 +15,9 @@ from __future__ import annotations
 import bisect
 from collections.abc import Sequence
 
-from balsad.sim.checkers import check_history as check_simulated
-from balsad.sim.history import DONE, REFUSED, History, Operation, WatchEvent, WatchSession
-from balsad.sim.requests import (
+from sim.checkers import check_history as check_simulated
+from sim.history import DONE, REFUSED, History, Operation, WatchEvent, WatchSession
+from sim.requests import (
     MOD,
     Delete,
     DeleteResult,

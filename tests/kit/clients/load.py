@@ -8,8 +8,8 @@ import time
 
 import grpc
 
-from balsad.sim.history import DONE, REFUSED, History, Operation
-from balsad.sim.requests import (
+from sim.history import DONE, REFUSED, History, Operation
+from sim.requests import (
     MOD,
     PATHS,
     Compare,

@@ -10,8 +10,8 @@ import grpc
 
 from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.sim.history import History, WatchEvent, WatchMessage, WatchSession
-from balsad.sim.requests import key_value
+from sim.history import History, WatchEvent, WatchMessage, WatchSession
+from sim.requests import key_value
 from tests.kit.clients.v3 import Watch, connect
 from tests.kit.waiting import WaitTimeout, wait_until
 

@@ -16,8 +16,8 @@ from typing import TypeVar
 import grpc
 
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.sim.history import DONE, FinalState, History, WatchSession
-from balsad.sim.requests import Put, key_value
+from sim.history import DONE, FinalState, History, WatchSession
+from sim.requests import Put, key_value
 from tests.kit.checkers.history_checker import PAST, check_history
 from tests.kit.clients.load import Asker, Load
 from tests.kit.clients.v3 import V3, connect

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from balsad.sim.history import DONE, REFUSED, UNKNOWN, Operation, WatchEvent
-from balsad.sim.requests import (
+from sim.history import DONE, REFUSED, UNKNOWN, Operation, WatchEvent
+from sim.requests import (
     MOD,
     Compare,
     Delete,

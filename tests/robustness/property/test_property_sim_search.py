@@ -8,7 +8,7 @@ from itertools import permutations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.sim.checkers.search import NEVER, Item, search
+from sim.checkers.search import NEVER, Item, search
 from tests.kit.tiers import examples
 
 # A register: ("put", value) or ("get", value).

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from balsad.server.storage.wal.reader import EntryReader
-from balsad.sim.plan import plan_of
-from balsad.sim.report import report
-from balsad.sim.world import World
+from sim.plan import plan_of
+from sim.report import report
+from sim.world import World
 from tests.kit.processes.variants import soak_except
 from tests.kit.tiers import sized
 

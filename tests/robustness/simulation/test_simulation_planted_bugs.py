@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.sim.planted_bugs import PLANTED_BUGS
-from balsad.sim.report import report
-from balsad.sim.world import World
+from sim.planted_bugs import PLANTED_BUGS
+from sim.report import report
+from sim.world import World
 from tests.kit.processes.variants import soak
 from tests.kit.tiers import FULL_SOAK
 

@@ -8,10 +8,10 @@ import pytest
 
 from balsad.balsadm.history.wal_replay.salvage import salvage
 from balsad.balsadm.survey.member_files.local_positions import read_copy
-from balsad.sim import rebuild
-from balsad.sim.plan import plan_of
-from balsad.sim.report import report
-from balsad.sim.world import World
+from sim import rebuild
+from sim.plan import plan_of
+from sim.report import report
+from sim.world import World
 
 
 def lost_majority(seed: int) -> World:

@@ -9,14 +9,15 @@ import os
 import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from balsad.errors import PermissionDeniedError
-from balsad.sim.history import DONE
-from balsad.sim.plan import Plan, plan_of
-from balsad.sim.report import report
-from balsad.sim.world import World
+from sim.history import DONE
+from sim.plan import Plan, plan_of
+from sim.report import report
+from sim.world import World
 from tests.kit.processes.variants import long, soak
 from tests.kit.tiers import sized
 
@@ -26,7 +27,7 @@ SEEDS = sized(range(2, 5), full=range(1, 2001))
 
 def replay_line(seed: int, plan: Plan) -> str:
     """The command that repeats the run."""
-    line = f"python -m balsad.sim --seed {seed}"
+    line = f"python -m sim --seed {seed}"
     usual = plan_of(seed)
     if plan.members != usual.members:
         line += f" --members {plan.members}"
@@ -97,8 +98,9 @@ SECONDS = sized(20.0, full=60.0)
 
 def _run_in_subprocess(seed: int, hash_seed: str) -> str:
     environ = {**os.environ, "PYTHONHASHSEED": hash_seed}
-    command = [sys.executable, "-m", "balsad.sim", "--seed", str(seed), "--seconds", str(SECONDS)]
-    return subprocess.run(command, env=environ, capture_output=True, text=True, timeout=300, check=True).stdout
+    command = [sys.executable, "-m", "sim", "--seed", str(seed), "--seconds", str(SECONDS)]
+    root = Path(__file__).parents[3]
+    return subprocess.check_output(command, env=environ, cwd=root, text=True, timeout=300)
 
 
 @pytest.mark.parametrize("seed", [3, *soak(1)])
@@ -119,7 +121,7 @@ def test_seeds_differ() -> None:
 @pytest.mark.long
 def test_a_violation_says_how_to_replay_it(capsys: pytest.CaptureFixture[str]) -> None:
     """The command line replays the same seed, and its exit code says whether the invariants held."""
-    from balsad.sim.__main__ import main
+    from sim.__main__ import main
 
     assert main(["--seed", "1", "--plant", "apply-twice-after-restart"]) == 1
     assert "violations:" in capsys.readouterr().out
@@ -127,4 +129,4 @@ def test_a_violation_says_how_to_replay_it(capsys: pytest.CaptureFixture[str]) -
     plan = plan_of(1, members=3, seconds=5.0)
     assert capsys.readouterr().out.rstrip("\n") == report(World(1, plan).run())
     members = "" if plan_of(1).members == 3 else " --members 3"
-    assert replay_line(1, plan) == f"python -m balsad.sim --seed 1{members} --seconds 5"
+    assert replay_line(1, plan) == f"python -m sim --seed 1{members} --seconds 5"

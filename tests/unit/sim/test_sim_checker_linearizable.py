@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from balsad.sim.checkers.linearizable import check_linearizable
-from balsad.sim.requests import MOD, Compare, Put, PutResult, Range, RangeResult, Txn, TxnResult
+from sim.checkers.linearizable import check_linearizable
+from sim.requests import MOD, Compare, Put, PutResult, Range, RangeResult, Txn, TxnResult
 from tests.kit.checkers.history_builder import Book, kv, told, was_put
 
 

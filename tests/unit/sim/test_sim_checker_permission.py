@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from balsad.errors import PermissionDeniedError
-from balsad.sim.checkers.permission import check_permissions
-from balsad.sim.history import DONE, REFUSED, History, Operation, PermissionStep
-from balsad.sim.requests import Put
+from sim.checkers.permission import check_permissions
+from sim.history import DONE, REFUSED, History, Operation, PermissionStep
+from sim.requests import Put
 
 DENIED = PermissionDeniedError.message
 NEVER = float("inf")

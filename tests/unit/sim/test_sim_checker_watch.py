@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from balsad.sim.checkers import check_history
-from balsad.sim.history import DONE as OK
-from balsad.sim.history import Compaction
+from sim.checkers import check_history
+from sim.history import DONE as OK
+from sim.history import Compaction
 from tests.kit.checkers.history_builder import Book, kv, progress, told, was_deleted, was_put
 
 A2 = kv(b"a", b"1", 2)
@@ -102,7 +102,7 @@ def not_as_it_happened(book: Book) -> None:
 
 
 def half_a_revision(book: Book) -> None:
-    from balsad.sim.requests import Put, PutResult, Txn, TxnResult
+    from sim.requests import Put, PutResult, Txn, TxnResult
 
     both = Txn((), (Put(b"a", b"1"), Put(b"b", b"1")))
     book.txn((1, 2), both, 2, TxnResult(True, (PutResult(), PutResult())))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from balsad.sim.loop import Process, Timeline
+from sim.loop import Process, Timeline
 
 
 def make_process() -> tuple[Timeline, Process]:

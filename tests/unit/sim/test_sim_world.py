@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
-from balsad.sim.machine import Machine
-from balsad.sim.plan import Plan
-from balsad.sim.world import World
+from sim.machine import Machine
+from sim.plan import Plan
+from sim.world import World
 
 
 def leader_that_knows(*urls: str) -> Machine:

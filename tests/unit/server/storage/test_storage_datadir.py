@@ -12,8 +12,8 @@ from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
 from balsad.server.storage.datadir import DataDir, DataDirKind
 from balsad.server.storage.errors import StorageError
-from balsad.sim.disk import SimDisk, Volume
-from balsad.sim.loop import Process, Timeline
+from sim.disk import SimDisk, Volume
+from sim.loop import Process, Timeline
 
 DISK: Disk = RealDisk()
 
