@@ -6,8 +6,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -24,8 +22,5 @@ def parse_api_servers(output: str) -> list[ApiServer]:
     return [ApiServer(tuple(filter(None, line.split(",")))) for line in dict.fromkeys(output.splitlines())]
 
 
-API_SERVERS: Final = Fact(_SCRIPT.call("etcd_servers_of_api_servers"), parse_api_servers)
-
-
 def read_api_servers(host: MemberHost) -> list[ApiServer]:
-    return [] if host.pod else read_fact(machine_of(host), API_SERVERS)
+    return [] if host.pod else parse_api_servers(machine_of(host).read(_SCRIPT.call("etcd_servers_of_api_servers")))

@@ -20,4 +20,4 @@ def newer_config_file(member: Installation) -> str:
     if server is None or server.settings is None or not server.pid.isdecimal():
         return ""
     path = server.settings.config_path
-    return path if path and machine_of(member.host).run(_SCRIPT.call("compare_config_age", server.pid, path)) else ""
+    return path if path and machine_of(member.host).read(_SCRIPT.call("compare_config_age", server.pid, path)) else ""

@@ -18,8 +18,6 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rebuild_record import RebuildRecord, decode_rebuild, encode_rebuild
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -77,11 +75,8 @@ class DataOrigin:
 
 def read_origin(host: MemberHost) -> DataOrigin | None:
     """Read when and how a member got its data; None if it has none."""
-    return read_fact(machine_of(host), origin_fact(host))
-
-
-def origin_fact(host: MemberHost) -> Fact[DataOrigin | None]:
-    return Fact(_SCRIPT.call("read_origin", host.data_dir, host.log_dir, _record_path(host)), parse_origin)
+    command = _SCRIPT.call("read_origin", host.data_dir, host.log_dir, _record_path(host))
+    return parse_origin(machine_of(host).read(command))
 
 
 def parse_origin(output: str) -> DataOrigin | None:

@@ -9,6 +9,7 @@ import os
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.disk_space import RESERVE_BYTES, check_space, require_space
@@ -21,6 +22,7 @@ from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.last_segment import fetching_last_segment
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
+from balsad.balsadm.hosts.rounds import in_one_round
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
@@ -74,10 +76,12 @@ class HostWork:
         A reboot since the first stop may have started it again.
         """
         # An operator's own `stop` command may fail for a member that does not run.
-        with suppress(FilesInUse):
-            if self.is_replaced() or (self.host.stop and not supervisor_of(self.host).pid()):
-                return
-        self.stop()
+        supervisor = supervisor_of(self.host)
+        with in_one_round([self.host], lambda _: [self.is_replaced, supervisor.pid]):
+            with suppress(FilesInUse):
+                if self.is_replaced() or (self.host.stop and not supervisor.pid()):
+                    return
+            self.stop()
 
     def can_stage(self) -> bool:
         """Whether files can be sent to the member's disk now, before it is stopped."""
@@ -159,11 +163,14 @@ class HostWork:
 
     def require_space(self, db_bytes: int) -> None:
         """Raises Problem unless the host has space for a db of this size beside its present data."""
-        require_mounted(self.host)  # or else the space of another disk would be measured
-        # If the free space is unknown, all new data is still written before any is moved.
-        with suppress(FilesInUse):
-            if (free := free_bytes(machine_of(self.host), self.host.data_dir)) is not None:
-                check_space(self.place, self.host.data_dir, db_bytes, free)
+        host = self.host
+        measure = partial(free_bytes, machine_of(host), host.data_dir)
+        with in_one_round([host], lambda _: [partial(require_mounted, host), measure]):
+            require_mounted(host)  # or else the space of another disk would be measured
+            # If the free space is unknown, all new data is still written before any is moved.
+            with suppress(FilesInUse):
+                if (free := measure()) is not None:
+                    check_space(self.place, host.data_dir, db_bytes, free)
 
 
 def data_bytes(host: MemberHost) -> int:

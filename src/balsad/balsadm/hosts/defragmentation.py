@@ -26,7 +26,7 @@ def available_bytes(host: MemberHost) -> int | None:
     free = free_bytes(machine_of(host), f"{host.data_dir}/member/snap")
     if free is None:
         return None
-    sizes_kib = machine_of(host).run(_SCRIPT.call("abandoned_kib", data=host.data_dir)).split()
+    sizes_kib = machine_of(host).read(_SCRIPT.call("abandoned_kib", data=host.data_dir), is_live=True).split()
     return free + 1024 * sum(map(int, sizes_kib))
 
 

@@ -28,7 +28,6 @@ from balsad.balsadm.hosts.supervisors.interface import Scan, Supervisor
 from balsad.balsadm.hosts.supervisors.statefulset.hold import PodSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.supervisor import StaticPodSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.supervisor import SystemdSupervisor, masked_units
-from balsad.balsadm.hosts.survey_cache import current_surveys
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
@@ -54,13 +53,6 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
     """The servers that run on a host or are installed there, also those of other members. Raises Problem."""
     if (survey := supervisor_of(host).own_survey()) is not None:
         return survey
-    if proc != "/proc":
-        return _probe_host(host, with_containers, proc)
-    return current_surveys().survey_of(host, with_containers, lambda: _probe_host(host, with_containers, proc))
-
-
-def _probe_host(host: MemberHost, with_containers: bool, proc: str) -> HostSurvey:
-    """Put all questions to the host in one call, and build its survey from the answers. Raises Problem."""
     questions = (kind.questions(host) for kind in reversed(SUPERVISORS))
     probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_host"), process_questions(proc), *questions)
     sudo_user = probe.text("sudo") if host.ssh else ""

@@ -28,13 +28,13 @@ class ProcessReport:
 def read_recent_log(machine: Machine, server: EtcdServer, pattern: str) -> ProcessReport:
     """The lines of a process's log that match an awk pattern, and the first one with a time."""
     values = {"pid": server.pid, "container": server.container_id, "output": _log_file(server), "pattern": pattern}
-    probe = Probe(machine).ask(_SCRIPT.call("probe_log", **values))
+    probe = Probe(machine).ask(_SCRIPT.call("probe_log", **values), is_live=True)
     return ProcessReport(bool(probe.text("running")), log=probe.text("log"), now=probe.text("now"))
 
 
 def find_hung_sync(machine: Machine, server: EtcdServer, hung_s: int) -> ProcessReport:
     """Test whether the process has been waiting for a sync of its disk for `hung_s` seconds."""
-    probe = Probe(machine).ask(_SCRIPT.call("probe_hung_sync", hung_s, pid=server.pid))
+    probe = Probe(machine).ask(_SCRIPT.call("probe_hung_sync", hung_s, pid=server.pid), is_live=True)
     return ProcessReport(bool(probe.text("running")), hangs_in_sync=bool(probe.text("hung")))
 
 
@@ -51,11 +51,11 @@ def _log_file(server: EtcdServer) -> str:
 
 
 def file_system_type(machine: Machine, directory: str) -> str:
-    return machine.run(_SCRIPT.call("file_system_type", directory))
+    return machine.read(_SCRIPT.call("file_system_type", directory))
 
 
 def has_gnu_dd(machine: Machine) -> bool:
-    return "coreutils" in machine.run(_SCRIPT.call("dd_version"))
+    return "coreutils" in machine.read(_SCRIPT.call("dd_version"))
 
 
 def time_syncs(machine: Machine, directory: str, *, file_bytes: int, block_bytes: int, seconds: int) -> list[float]:

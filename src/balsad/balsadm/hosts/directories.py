@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -21,46 +19,41 @@ _SCRIPT: Final = PATHS + load_script(__name__, "directories.sh")
 
 
 def nonempty_directories(machine: Machine, paths: Sequence[str]) -> list[str]:
-    return machine.run(_SCRIPT.call("nonempty_directories", *paths)).splitlines()
+    return machine.read(_SCRIPT.call("nonempty_directories", *paths)).splitlines()
 
 
 def usual_data_dirs(machine: Machine) -> list[str]:
     """List the data directories that have a WAL, in the places where packages and guides put them."""
-    return machine.run(_SCRIPT.call("usual_data_dirs")).splitlines()
+    return machine.read(_SCRIPT.call("usual_data_dirs")).splitlines()
 
 
 def free_bytes(machine: Machine, path: str) -> int | None:
     """Return the free space of the disk where a path is or would be; None if the host has no `df`."""
-    return read_fact(machine, free_space_fact(path))
-
-
-def free_space_fact(path: str) -> Fact[int | None]:
-    return Fact(
-        _SCRIPT.call("free_kib", path), lambda kib: 1024 * int(kib) if kib.isdecimal() else None, is_volatile=True
-    )
+    kib = machine.read(_SCRIPT.call("free_kib", path), is_live=True)
+    return 1024 * int(kib) if kib.isdecimal() else None
 
 
 def has_foreign_files(machine: Machine, path: str, user: str) -> bool:
     """Whether a directory, or a member's file in it, belongs to another user than this name or `UID:GID`."""
-    return bool(machine.run(_SCRIPT.call("foreign_file", path, user.partition(":")[0])))
+    return bool(machine.read(_SCRIPT.call("foreign_file", path, user.partition(":")[0])))
 
 
 def is_mount_point(machine: Machine, path: str) -> bool:
-    return bool(machine.run(_SCRIPT.call("print_mount_point", path)))
+    return bool(machine.read(_SCRIPT.call("print_mount_point", path)))
 
 
 def mount_options(machine: Machine, path: str) -> list[str]:
-    return machine.run(_SCRIPT.call("mount_options", path)).split(",")
+    return machine.read(_SCRIPT.call("mount_options", path)).split(",")
 
 
 def locate(machine: Machine, path: str) -> str:
     """Return a text that is equal only for the same directory of the same machine; empty if that is unknown."""
-    return machine.run(_SCRIPT.call("locate_directory", path))
+    return machine.read(_SCRIPT.call("locate_directory", path))
 
 
 def boot_id(machine: Machine) -> str:
     """A text that changes with each boot; empty if the host has none."""
-    return machine.run(_SCRIPT.call("boot_id"))
+    return machine.read(_SCRIPT.call("boot_id"))
 
 
 def sync_renames(machine: Machine, path: str) -> None:
@@ -70,7 +63,7 @@ def sync_renames(machine: Machine, path: str) -> None:
 
 def may_lose_renames(machine: Machine, path: str) -> bool:
     """Whether `sync_renames` has no effect on the disk where a path is or would be."""
-    return bool(machine.run(_SCRIPT.call("may_lose_renames", path)))
+    return bool(machine.read(_SCRIPT.call("may_lose_renames", path)))
 
 
 def persist(machine: Machine, path: str) -> None:

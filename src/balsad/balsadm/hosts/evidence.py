@@ -19,9 +19,8 @@ from balsad.balsadm.hosts.files import is_same_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.survey_cache import read_fact
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
-from balsad.balsadm.hosts.transport.probe import probe_fact
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.base.wire import WireError
 from balsad.server.storage.wal import record
@@ -50,7 +49,7 @@ def member_id_in_wal(machine: Machine, server: EtcdServer) -> str:
     """
     directory = server.wal_dir or f"{server.data_dir}/member/wal"
     with suppress(WireError, IndexError, ValueError):
-        head, position = bytes.fromhex(machine.run(_SCRIPT.call("wal_head", directory))), 0
+        head, position = bytes.fromhex(machine.read(_SCRIPT.call("wal_head", directory))), 0
         while position < len(head):
             size, padding = record.decode_frame_head(head, position)
             position += record.FRAME_HEAD_BYTES
@@ -118,8 +117,7 @@ def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
         paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
     if running is not None and running.settings is not None and running.settings.config_path:
         paths["open_db"] = running.open_db  # the config file may have been edited since the start
-    machine = machine_of(host)
-    state = read_fact(machine, probe_fact(machine, _SCRIPT.call("probe_data_dir", **paths))).text("state")
+    state = Probe(machine_of(host)).ask(_SCRIPT.call("probe_data_dir", **paths)).text("state")
     if state == "denied":
         raise PermissionMissing(host, host.data_dir)
     if running is None or state in ("", "lost"):

@@ -15,8 +15,6 @@ from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.file_change import FileChange, text_digest
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -32,14 +30,8 @@ _LIFTED_PROBE: Final = re.compile(rf"(?m)^( +failureThreshold: )\d+ {START_MARK}
 
 def read_file(machine: Machine, path: str) -> str | None:
     """The text of a file; None if it does not exist. Never use this to copy a private key to a disk."""
-    return read_fact(machine, file_fact(path))
-
-
-def file_fact(path: str) -> Fact[str | None]:
-    def parse(marked: str) -> str | None:
-        return without_start_mark(marked[1:-1]) if marked else None  # the script encloses the text in < and >
-
-    return Fact(_SCRIPT.call("read_file", path), parse, is_volatile=True)
+    marked = machine.read(_SCRIPT.call("read_file", path), is_live=True)
+    return without_start_mark(marked[1:-1]) if marked else None  # the script encloses the text in < and >
 
 
 def without_start_mark(text: str) -> str:
@@ -53,7 +45,7 @@ def is_packaged(machine: Machine, path: str) -> bool:
         return path.startswith("/run/")
     # Where /lib is a link to /usr/lib, the package database may list the file under either path.
     unmerged = path.removeprefix("/usr") if path.startswith("/usr/lib/") else path
-    return bool(machine.run(_SCRIPT.call("is_packaged", path, unmerged)))
+    return bool(machine.read(_SCRIPT.call("is_packaged", path, unmerged)))
 
 
 def kept_path(path: str, stamp: str) -> str:
@@ -62,7 +54,7 @@ def kept_path(path: str, stamp: str) -> str:
 
 
 def exists(machine: Machine, path: str) -> bool:
-    return bool(machine.run(_SCRIPT.call("check", "-e", path)))
+    return bool(machine.read(_SCRIPT.call("check", "-e", path)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,17 +74,17 @@ class HostClock:
 
 def read_clock(machine: Machine, path: str) -> HostClock:
     """Read a host's time, and that of the last change of one of its files."""
-    now, zone, *changed = machine.run(_SCRIPT.call("read_clock", path)).split()
+    now, zone, *changed = machine.read(_SCRIPT.call("read_clock", path), is_live=True).split()
     return HostClock(float(now), zone, float(changed[0]) if changed else None)
 
 
 def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
-    return machine.run(_SCRIPT.call("existing_files", *paths)).splitlines()
+    return machine.read(_SCRIPT.call("existing_files", *paths)).splitlines()
 
 
 def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
     """Whether none of these paths exists. False also if one cannot be examined."""
-    return machine.run(_SCRIPT.call("count_missing", *paths)) == str(len(paths))
+    return machine.read(_SCRIPT.call("count_missing", *paths)) == str(len(paths))
 
 
 def file_size(machine: Machine, path: str) -> int:
@@ -100,7 +92,7 @@ def file_size(machine: Machine, path: str) -> int:
 
     `read_error` distinguishes them.
     """
-    return int(machine.run(_SCRIPT.call("file_size", path)))
+    return int(machine.read(_SCRIPT.call("file_size", path), is_live=True))
 
 
 class FileHead(NamedTuple):
@@ -109,28 +101,30 @@ class FileHead(NamedTuple):
     status: bytes
     """Its size, inode and time of the last change."""
     data: bytes
+    error: str | None = None
+    """Why a file without a size cannot be read, as by `read_error`."""
 
 
 def read_head(machine: Machine, path: str, block_bytes: int, count: int) -> FileHead:
     """Look a file up, and read its first blocks."""
-    status, _, data = _read_bytes(machine, _SCRIPT.call("read_head", path, block_bytes, count)).partition(b"\n")
-    return FileHead(int(status.split()[0]), status, data)
+    status, _, data = machine.read_bytes(_SCRIPT.call("read_head", path, block_bytes, count)).partition(b"\n")
+    if size_bytes := int(status.split()[0]):
+        return FileHead(size_bytes, status, data)
+    return FileHead(0, status, b"", _parse_read_error(data.decode(errors="replace")))
 
 
 def read_blocks(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> bytes:
     """Read `count` blocks from block `first` on. Returns fewer at the end of the file, and after an error."""
-    return _read_bytes(machine, _SCRIPT.call("read_blocks", path, block_bytes, first, count))
-
-
-def _read_bytes(machine: Machine, script: str) -> bytes:
-    received: list[bytes] = []
-    machine.run(script, consume=lambda stream: received.append(stream.read()))
-    return received[-1]
+    return machine.read_bytes(_SCRIPT.call("read_blocks", path, block_bytes, first, count))
 
 
 def read_error(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> str | None:
     """Return why these blocks cannot be read; None if they can, or the file does not exist."""
-    lines = machine.run(_SCRIPT.call("read_error", path, block_bytes, first, count)).splitlines()
+    return _parse_read_error(machine.read(_SCRIPT.call("read_error", path, block_bytes, first, count), is_live=True))
+
+
+def _parse_read_error(output: str) -> str | None:
+    lines = output.strip().splitlines()
     return lines[0].removeprefix("dd: ") if lines else None
 
 
@@ -141,16 +135,12 @@ def is_log_readable(machine: Machine, wal_dir: str) -> bool:
 
 def denied_data_path(machine: Machine, data_dir: str, wal_dir: str) -> str | None:
     """Find a file or directory whose permissions keep balsadm from reading a member's db file or WAL."""
-    return read_fact(machine, denied_data_fact(data_dir, wal_dir)) or None
-
-
-def denied_data_fact(data_dir: str, wal_dir: str) -> Fact[str]:
-    return Fact(_SCRIPT.call("denied_data_path", data_dir, wal_dir), str, is_volatile=True)
+    return machine.read(_SCRIPT.call("denied_data_path", data_dir, wal_dir)) or None
 
 
 def file_access(machine: Machine, path: str) -> tuple[int, int, int]:
     """The mode, user ID and group ID."""
-    mode, user, group = machine.run(_SCRIPT.call("stat", "-L", "-c", "%a %u %g", path)).split()
+    mode, user, group = machine.read(_SCRIPT.call("stat", "-L", "-c", "%a %u %g", path)).split()
     return int(mode, 8), int(user), int(group)
 
 
@@ -160,15 +150,15 @@ def set_owner(machine: Machine, path: str, user: str, *, group_of: str) -> None:
 
 
 def is_directory(machine: Machine, path: str) -> bool:
-    return bool(machine.run(_SCRIPT.call("check", "-d", path)))
+    return bool(machine.read(_SCRIPT.call("check", "-d", path)))
 
 
 def has_content(machine: Machine, path: str) -> bool:
-    return bool(machine.run(_SCRIPT.call("check", "-s", path)))
+    return bool(machine.read(_SCRIPT.call("check", "-s", path)))
 
 
 def is_same_file(machine: Machine, path: str, other: str) -> bool:
-    return path == other or bool(machine.run(_SCRIPT.call("check", path, "-ef", other)))
+    return path == other or bool(machine.read(_SCRIPT.call("check", path, "-ef", other)))
 
 
 def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 0o644) -> None:

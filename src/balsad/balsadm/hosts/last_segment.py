@@ -17,9 +17,7 @@ from typing import IO, Final, NamedTuple
 
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.hosts.segment_prefixes import keep_prefix, known_prefix
-from balsad.balsadm.hosts.survey_cache import read_fact
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -34,7 +32,7 @@ def fetching_last_segment(machine: Machine, wal_dir: str, local_dir: str) -> Ite
     The name is empty if the block must transfer all files. The segment is read last, so that it is complete if the
     member has begun another one meanwhile.
     """
-    name = read_fact(machine, segments_fact(wal_dir)).last_regular
+    name = read_segments(machine, wal_dir).last_regular
     yield name
     if name:
         _fetch_segment(machine, wal_dir, name, local_dir)
@@ -47,18 +45,15 @@ class Segments(NamedTuple):
     """The name of the last one; empty unless that is a regular file."""
 
 
-def segments_fact(wal_dir: str) -> Fact[Segments]:
-    def parse(output: str) -> Segments:
-        listed, _, last = output.partition("/")
-        names = sorted(filter(_SEGMENT_NAME.fullmatch, listed.split()))
-        return Segments(names, last if _SEGMENT_NAME.fullmatch(last) else "")
-
-    return Fact(_SCRIPT.call("list_segments", wal_dir), parse, is_volatile=True)
+def read_segments(machine: Machine, wal_dir: str) -> Segments:
+    listed, _, last = machine.read(_SCRIPT.call("list_segments", wal_dir), is_live=True).partition("/")
+    names = sorted(filter(_SEGMENT_NAME.fullmatch, listed.split()))
+    return Segments(names, last if _SEGMENT_NAME.fullmatch(last) else "")
 
 
 def list_segments(machine: Machine, wal_dir: str) -> list[str]:
     """The names of the segments, oldest first. Raises Problem."""
-    return read_fact(machine, segments_fact(wal_dir)).names
+    return read_segments(machine, wal_dir).names
 
 
 def fetch_segments_since(machine: Machine, wal_dir: str, index: int, local_dir: str) -> bool:

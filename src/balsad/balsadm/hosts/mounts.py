@@ -9,15 +9,12 @@ The scripts that write data make the same check, with the same shell functions.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import CALL_S, machine_of
 
 _FSTAB: Final = "/etc/fstab"
@@ -75,11 +72,8 @@ def _ask_host(host: MemberHost, timeout_s: float) -> MountCheck:
         return MountCheck()  # kubelet starts no container before its volumes are mounted
     if not host.data_dir:
         return MountCheck(unchecked="its data directory is unknown")
-    return read_fact(machine_of(host), mounts_fact(host), timeout_s=timeout_s)
-
-
-def mounts_fact(host: MemberHost) -> Fact[MountCheck]:
-    return Fact(PATHS.call("missing_member_mounts", host.data_dir, host.wal_dir), partial(_parse_mounts, host))
+    command = PATHS.call("missing_member_mounts", host.data_dir, host.wal_dir)
+    return _parse_mounts(host, machine_of(host).read(command, timeout_s=timeout_s))
 
 
 def _parse_mounts(host: MemberHost, output: str) -> MountCheck:

@@ -10,8 +10,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import CONNECT, Machine
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
@@ -53,10 +51,10 @@ def view_network(
     pid: str = "",
 ) -> NetworkView:
     """Resolve the names, connect to the ports and read the certificate files, all in one round trip."""
-    attempts = [shlex.join(["print_resolved", name]) for name in names]
-    attempts += [shlex.join(["print_connection", host, str(port), str(connect_s)]) for host, port in ports]
+    attempts = [shlex.join(["print_resolved", name]) for name in sorted(names)]
+    attempts += [shlex.join(["print_connection", host, str(port), str(connect_s)]) for host, port in sorted(ports)]
     probe = Probe(machine.without_data()).ask(
-        (_SCRIPT + CONNECT).call("probe_certificates", *files),
+        (_SCRIPT + CONNECT).call("probe_certificates", *sorted(files)),
         "section attempts",
         *(f"{attempt} &" for attempt in attempts),
         "wait",
@@ -91,26 +89,22 @@ def _listener(text: str) -> Port:
 
 
 def assigned_addresses(machine: Machine) -> list[str]:
-    return read_fact(machine, addresses_fact())
-
-
-def addresses_fact() -> Fact[list[str]]:
-    return Fact(_SCRIPT.call("assigned_addresses"), lambda output: list(dict.fromkeys(output.split())))
+    return list(dict.fromkeys(machine.read(_SCRIPT.call("assigned_addresses")).split()))
 
 
 def interface_addresses(machine: Machine) -> list[str]:
     """List the addresses of the host's interfaces, each as `ADDRESS/PREFIX`."""
-    return re.findall(r"inet6? (\S+/\d+)", machine.run(_SCRIPT.call("list_interfaces")))
+    return re.findall(r"inet6? (\S+/\d+)", machine.read(_SCRIPT.call("list_interfaces")))
 
 
 def resolve_name(machine: Machine, name: str) -> list[str]:
-    return list(dict.fromkeys(machine.run(_SCRIPT.call("resolve_name", name)).split()))
+    return list(dict.fromkeys(machine.read(_SCRIPT.call("resolve_name", name)).split()))
 
 
 def route_sources(machine: Machine, peers: Sequence[str]) -> list[str]:
     """The addresses from which the host connects to these hosts."""
-    return list(dict.fromkeys(machine.run(_SCRIPT.call("route_sources", *peers)).split())) if peers else []
+    return list(dict.fromkeys(machine.read(_SCRIPT.call("route_sources", *peers)).split())) if peers else []
 
 
 def host_name(machine: Machine) -> str:
-    return machine.run(_SCRIPT.call("uname", "-n"))
+    return machine.read(_SCRIPT.call("uname", "-n"))

@@ -16,32 +16,32 @@ _SCRIPT: Final = PERSIST + load_script(__name__, "pki.sh")
 
 def read_pem(machine: Machine, path: str) -> str:
     """Return the certificates in a PEM file, without any key."""
-    return machine.run(_SCRIPT.call("print_certificates", path))
+    return machine.read(_SCRIPT.call("print_certificates", path))
 
 
 def pem_labels(machine: Machine, path: str) -> list[str]:
     """List the labels of the blocks in a PEM file, such as CERTIFICATE."""
-    return machine.run(_SCRIPT.call("print_labels", path)).splitlines()
+    return machine.read(_SCRIPT.call("print_labels", path)).splitlines()
 
 
 def unwritable_directories(machine: Machine, path: str) -> list[str]:
     """Test the directories that hold a file and the target of its link, and list those that cannot be written."""
-    return machine.run(_SCRIPT.call("unwritable_directories", path)).splitlines()
+    return machine.read(_SCRIPT.call("unwritable_directories", path)).splitlines()
 
 
 def client_pairs(machine: Machine, ca_directory: str) -> list[tuple[str, str]]:
     """The certificates and keys of the clients that kubeadm and kubespray install, and of running API servers."""
-    lines = machine.run(_SCRIPT.call("client_pairs", ca_directory)).splitlines()
+    lines = machine.read(_SCRIPT.call("client_pairs", ca_directory)).splitlines()
     return list(zip(lines[::2], lines[1::2], strict=False))
 
 
 def api_server_ca_files(machine: Machine) -> list[str]:
-    return list(dict.fromkeys(machine.run(_SCRIPT.call("api_server_ca_files")).splitlines()))
+    return list(dict.fromkeys(machine.read(_SCRIPT.call("api_server_ca_files")).splitlines()))
 
 
 def replaced_since_start(machine: Machine, path: str, pid: str) -> str:
     """The kept version of a file that balsadm replaced after a process started; empty if there is none."""
-    return machine.run(_SCRIPT.call("replaced_since_start", path, pid))
+    return machine.read(_SCRIPT.call("replaced_since_start", path, pid))
 
 
 def host_time_s(machine: Machine) -> int:
@@ -53,7 +53,7 @@ def public_key_pem(machine: Machine, path: str) -> str | None:
 
     Empty if that is missing, unreadable or encrypted; None without openssl.
     """
-    printed = machine.run(_SCRIPT.call("print_public_key", path))
+    printed = machine.read(_SCRIPT.call("print_public_key", path))
     return None if printed == "no-openssl" else printed
 
 

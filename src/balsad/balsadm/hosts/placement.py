@@ -15,8 +15,6 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, machine_of
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
@@ -43,21 +41,13 @@ def variables(host: MemberHost, **more: str) -> Script:
 
 def require_movable(host: MemberHost) -> None:
     """Refuse a member whose data could not be moved aside."""
-    if paths := read_fact(machine_of(host), unmovable_fact(host)):
+    if paths := machine_of(host).read(_script(host).call("unmovable")).splitlines():
         raise Problem("data-unmovable", code=REFUSED, member=host.name, host=host.place, path=paths[0])
-
-
-def unmovable_fact(host: MemberHost) -> Fact[list[str]]:
-    return Fact(_script(host).call("unmovable"), str.splitlines, is_volatile=True)
-
-
-def obstacle_fact(host: MemberHost) -> Fact[str]:
-    return Fact(_script(host).call("find_obstacle"), str, is_volatile=True)
 
 
 def require_placeable(host: MemberHost) -> None:
     """Refuse a host on which the directories of new data could not be created."""
-    kind, _, subject = read_fact(machine_of(host), obstacle_fact(host)).partition(" ")
+    kind, _, subject = machine_of(host).read(_script(host).call("find_obstacle")).partition(" ")
     if kind == "tool":
         raise Problem("host-lacks-tool", code=REFUSED, tool=subject, member=host.name, host=host.place)
     if kind == "user":
@@ -68,21 +58,17 @@ def require_placeable(host: MemberHost) -> None:
 
 def has_owner(host: MemberHost) -> bool:
     """Whether old data or the data directory shows who must own new data."""
-    return bool(machine_of(host).run(_script(host).call("has_owner")))
+    return bool(machine_of(host).read(_script(host).call("has_owner")))
 
 
 def fingerprint(host: MemberHost) -> str:
     """A text that changes with every write to the member's files; empty if it has none."""
-    return read_fact(machine_of(host), fingerprint_fact(host))
-
-
-def fingerprint_fact(host: MemberHost) -> Fact[str]:
-    return Fact(_script(host).call("fingerprint"), str, is_volatile=True)
+    return machine_of(host).read(_script(host).call("fingerprint"), is_live=True)
 
 
 def denied_file(host: MemberHost) -> tuple[str, str] | None:
     """The `UID:GID` that runs the host's scripts, and a file of the member that this user may not use."""
-    user, _, path = machine_of(host).run(_script(host).call("denied_file")).partition(" ")
+    user, _, path = machine_of(host).read(_script(host).call("denied_file")).partition(" ")
     return (user, path) if path else None
 
 
@@ -102,20 +88,16 @@ def place(host: MemberHost, archive: str, stamp: str, expected: str | None = Non
 
 def is_placed(host: MemberHost, stamp: str) -> bool:
     """Whether the old data has been moved aside, and any new data is in its place."""
-    return read_fact(machine_of(host), placed_fact(host, stamp))
-
-
-def placed_fact(host: MemberHost, stamp: str) -> Fact[bool]:
-    return Fact(_script(host, stamp).call("is_placed"), bool, is_volatile=True)
+    return bool(machine_of(host).read(_script(host, stamp).call("is_placed"), is_live=True))
 
 
 def is_moved_aside(host: MemberHost, stamp: str) -> bool:
-    return bool(machine_of(host).run(_script(host, stamp).call("is_moved_aside")))
+    return bool(machine_of(host).read(_script(host, stamp).call("is_moved_aside"), is_live=True))
 
 
 def is_retired(host: MemberHost) -> bool:
     """Whether an operation has taken this server out of its cluster."""
-    return bool(machine_of(host).run(_script(host).call("is_retired")))
+    return bool(machine_of(host).read(_script(host).call("is_retired")))
 
 
 def retire(host: MemberHost, stamp: str, expected: str | None = None, reason: Retirement = REMOVED) -> None:

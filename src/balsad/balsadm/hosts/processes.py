@@ -18,10 +18,8 @@ from urllib.parse import urlsplit
 from balsad.balsadm.hosts.model.config_file import read_values
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings, server_arguments
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.hosts.transport.probe import Probe, probe_fact
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "processes.sh")
@@ -92,26 +90,15 @@ def process_questions(proc: str = "/proc") -> str:
     return _SCRIPT.call("probe_processes", proc)
 
 
-def processes_fact(machine: Machine) -> Fact[Probe]:
-    return probe_fact(machine, process_questions(), is_volatile=True)
-
-
 def count_sockets(machine: Machine, pid: str) -> tuple[int, int]:
     """The sockets of a process, and its limit of open files; 0 for an unknown one. Raises Problem."""
-    return read_fact(machine, sockets_fact(pid))
-
-
-def sockets_fact(pid: str) -> Fact[tuple[int, int]]:
-    def parse(output: str) -> tuple[int, int]:
-        count, _, limit = output.partition("\n")
-        return int(count), int(limit) if limit.isdecimal() else 0
-
-    return Fact(_SCRIPT.call("count_sockets", pid), parse, is_volatile=True)
+    count, _, limit = machine.read(_SCRIPT.call("count_sockets", pid), is_live=True).partition("\n")
+    return int(count), int(limit) if limit.isdecimal() else 0
 
 
 def count_clients(machine: Machine, pid: str, ports: Sequence[int]) -> Counter[str]:
     """Count the open connections to these ports of a process, by the client's address. Raises Problem."""
-    output = machine.run(_SCRIPT.call("count_clients", pid, "|".join(f"{port:04X}" for port in ports)))
+    output = machine.read(_SCRIPT.call("count_clients", pid, "|".join(f"{port:04X}" for port in ports)), is_live=True)
     counts: Counter[str] = Counter()
     for count, digits in re.findall(r"(?m)^(\d+) ([0-9A-F]{8}|[0-9A-F]{32})$", output):
         # /proc prints each 32-bit word in the host's byte order.
@@ -123,7 +110,9 @@ def count_clients(machine: Machine, pid: str, ports: Sequence[int]) -> Counter[s
 
 def has_connections(machine: Machine, pid: str, ports: Sequence[int]) -> bool | None:
     """Whether a process has accepted a connection on one of these ports; None if it has no such socket."""
-    states = machine.run(_SCRIPT.call("socket_states", pid, "|".join(f"{port:04X}" for port in ports))).split()
+    states = machine.read(
+        _SCRIPT.call("socket_states", pid, "|".join(f"{port:04X}" for port in ports)), is_live=True
+    ).split()
     return _ESTABLISHED in states if states else None
 
 

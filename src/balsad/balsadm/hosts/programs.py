@@ -15,8 +15,6 @@ from typing import Final
 from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import SERVER_NAME
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -31,7 +29,7 @@ _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=",
 
 def release_of_program(machine: Machine, path: str) -> Release | None:
     """What a program reports for --version; None if it does not run, or is neither etcd nor balsad."""
-    return read_fact(machine, Fact(_SCRIPT.call("print_version", path), _parse_release))
+    return _parse_release(machine.read(_SCRIPT.call("print_version", path)))
 
 
 def _parse_release(printed: str) -> Release | None:
@@ -47,29 +45,15 @@ def release_of_service(machine: Machine, path: str) -> Release | None:
     """
     if not SERVER_NAME.fullmatch(os.path.basename(path)):
         return None
-    head = read_fact(machine, _head_fact(path))
+    head = machine.read(_SCRIPT.call("print_head", path))
     return release_of_program(machine, path) if is_program_file(path, head) else None
-
-
-def program_facts(path: str, pid: str) -> list[Fact[str]]:
-    """What shows whether a service's program, and that of its process, may be asked for their versions."""
-    facts = [_head_fact(path)] if SERVER_NAME.fullmatch(os.path.basename(path)) else []
-    return [*facts, _running_program_fact(pid, path)] if pid else facts
-
-
-def _head_fact(path: str) -> Fact[str]:
-    return Fact(_SCRIPT.call("print_head", path), str)
-
-
-def _running_program_fact(pid: str, program: str) -> Fact[str]:
-    return Fact(_SCRIPT.call("running_program", pid, program), str)
 
 
 def program_error(machine: Machine, path: str) -> str:
     """Why a server's program file does not run; empty if it does, and for a start script, which is never run."""
-    head = read_fact(machine, _head_fact(path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
+    head = machine.read(_SCRIPT.call("print_head", path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
     if is_program_file(path, head):
-        return machine.run(_SCRIPT.call("version_error", path))
+        return machine.read(_SCRIPT.call("version_error", path))
     # A file that is neither an executable nor a script cannot be started at all.
     return "exec format error" if head and not head.startswith("#!") else ""
 
@@ -84,13 +68,12 @@ def is_program_file(path: str, head: str) -> bool:
 
 def release_of_process(machine: Machine, pid: str, program: str) -> Release | None:
     """The release of a running etcd that was started as `program`, even if that file has been replaced."""
-    path = read_fact(machine, _running_program_fact(pid, program))
-    return release_of_program(machine, path) if path else None
+    return _parse_release(machine.read(_SCRIPT.call("print_running_version", pid, program)))
 
 
 def flag_error(machine: Machine, program: str, flags: Sequence[str]) -> str:
     """What etcd says against these flags; empty if it accepts them."""
-    return machine.run(_SCRIPT.call("flag_error", program, *flags))
+    return machine.read(_SCRIPT.call("flag_error", program, *flags))
 
 
 def unknown_flags(machine: Machine, path: str, flags: Mapping[str, str]) -> list[str]:
@@ -112,11 +95,11 @@ def unknown_flags(machine: Machine, path: str, flags: Mapping[str, str]) -> list
 
 def config_keys(machine: Machine, program: str) -> list[str]:
     """Return words from the program's file, among which are all keys that it reads from its config file."""
-    return machine.run(_SCRIPT.call("config_keys", program)).split()
+    return machine.read(_SCRIPT.call("config_keys", program)).split()
 
 
 def architecture(machine: Machine) -> str:
-    return machine.run(_SCRIPT.call("uname", "-m"))
+    return machine.read(_SCRIPT.call("uname", "-m"))
 
 
 def fetch_program(machine: Machine, program: str, directory: str) -> None:

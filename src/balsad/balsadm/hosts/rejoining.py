@@ -16,8 +16,6 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.settings import Changes
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
@@ -69,7 +67,7 @@ def require_intact_files(member: Installation) -> None:
     host = member.host
     paths = {"db": f"{host.data_dir}/member/snap/db", "wal": host.log_dir}
     try:
-        missing = read_fact(machine_of(host), deleted_files_fact(host, member.running.pid))
+        missing = machine_of(host).read(_SCRIPT.call("deleted_files", member.running.pid, paths["db"], paths["wal"]))
     except FilesInUse:
         return  # the operations that stop such a member save a snapshot first
     if missing:
@@ -77,12 +75,6 @@ def require_intact_files(member: Installation) -> None:
         command = balsadm("recover space", "--keep", "all") if missing == "db" else balsadm("recover")
         facts = {"member": host.name, "host": host.place, "path": paths[missing]}
         raise Problem("files-deleted", code=REFUSED, command=command, **facts)
-
-
-def deleted_files_fact(host: MemberHost, pid: str) -> Fact[str]:
-    """Its value is `db`, `wal` or empty."""
-    script = _SCRIPT.call("deleted_files", pid, f"{host.data_dir}/member/snap/db", host.log_dir)
-    return Fact(script, str, is_volatile=True)
 
 
 def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], endpoints: Sequence[str]) -> None:

@@ -19,8 +19,6 @@ from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord, parse_r
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rebuild_record import RebuildRecord, decode_rebuild, encode_rebuild
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -77,15 +75,9 @@ def read_records(host: MemberHost) -> HostRecords:
     """No records are read from a pod, whose files cannot be reached while it runs. Raises Problem."""
     if host.pod or not host.data_dir:
         return HostRecords()
-    return read_fact(machine_of(host), records_fact(host))
-
-
-def records_fact(host: MemberHost) -> Fact[HostRecords]:
-    def parse(output: str) -> HostRecords:
-        kind, _, text = output.partition("\n")
-        return _parse(text, is_retired=kind == "retired")
-
-    return Fact(_SCRIPT.call("read_records", f"{host.data_dir}/member", RECORD_NAME, _BYTES_MAX), parse)
+    output = machine_of(host).read(_SCRIPT.call("read_records", f"{host.data_dir}/member", RECORD_NAME, _BYTES_MAX))
+    kind, _, text = output.partition("\n")
+    return _parse(text, is_retired=kind == "retired")
 
 
 def read_local_records(data_dir: str) -> HostRecords:

@@ -168,7 +168,7 @@ def _run(host: MemberHost, deadline_s: int, *command: object) -> _Records:
     data_dir = host.data_dir.rstrip("/")
     variables = {"data_dir": data_dir, "wal_dir": host.wal_dir or f"{data_dir}/member/wal", "data_user": host.user}
     script = _SCRIPT.call("with_deadline", deadline_s, *command, **variables)
-    output = machine_of(host).run(script, timeout_s=deadline_s + _CALL_MARGIN_S)
+    output = machine_of(host).read(script, timeout_s=deadline_s + _CALL_MARGIN_S)
     records: _Records = defaultdict(list)
     for kind, detail, first, second, path in _RECORD.findall(output):
         is_unusable = kind in ("file", "directory") and "\ufffd" in path  # it is not UTF-8

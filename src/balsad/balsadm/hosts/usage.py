@@ -97,7 +97,7 @@ def read_usage(host: MemberHost, server: EtcdServer, query: UsageQuery) -> Usage
         if server.settings is not None:  # a program that embeds etcd is also its client
             outgoing = " or ".join(f"dport = :{port}" for _, port in listeners)
             calls.append(_call("probe_own_sockets", f"( {outgoing} )"))
-    probe = Probe(machine_of(host)).ask(*calls, _call("probe_cost"))
+    probe = Probe(machine_of(host)).ask(*calls, _call("probe_cost"), is_live=True)
     return parse_usage(probe.sections, f"{host.data_dir}/member/snap/db", wal_dir)
 
 
@@ -299,7 +299,7 @@ def fetch_page(host: MemberHost, server: EtcdServer, url: str) -> tuple[int, str
 
 def snapshot_has_v2_keys(host: MemberHost, member_dir: str) -> bool:
     """Search the newest raft snapshot of a `member` directory, without copying it."""
-    return bool(machine_of(host).run(_SCRIPT.call("find_v2_in_snapshot", member_dir)))
+    return bool(machine_of(host).read(_SCRIPT.call("find_v2_in_snapshot", member_dir), is_live=True))
 
 
 def may_have_v2_keys(host: MemberHost) -> bool:

@@ -13,10 +13,8 @@ from typing import Final
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.hosts.directories import PERSIST
-from balsad.balsadm.hosts.files import file_fact
+from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -37,12 +35,8 @@ def mark_wrong_keys(host: MemberHost, mark: WrongKeys) -> None:
 
 def read_wrong_keys(host: MemberHost) -> WrongKeys | None:
     """Return the mark on a member's data; None if it has none."""
-    text = read_fact(machine_of(host), wrong_keys_fact(host))
+    text = read_file(machine_of(host), _path(host))
     return None if text is None else parse_mark(text)
-
-
-def wrong_keys_fact(host: MemberHost) -> Fact[str | None]:
-    return file_fact(_path(host))
 
 
 def parse_mark(text: str) -> WrongKeys:

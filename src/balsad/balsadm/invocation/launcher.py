@@ -15,7 +15,7 @@ from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.survey_cache import HostSurveys
+from balsad.balsadm.hosts.transport.reading import HostReadings
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.host_lock import Owner
@@ -36,7 +36,7 @@ class Diagnosed:
     """What `balsadm recover` has read to choose an action. The first plan starts from it."""
 
     members: Sequence[MemberStatus]
-    host_surveys: HostSurveys
+    host_readings: HostReadings
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class Launcher:
             make_claim=partial(self.make_claim, context),
             observe_s=_observe_s(context.flag("observe")),
             report_member=partial(_report_member, context.output),
-            host_surveys=None if self.survey is None else self.survey.host_surveys,
+            host_readings=None if self.survey is None else self.survey.host_readings,
         )
 
     def start(self, *, supersedes: bool = False) -> Runner:

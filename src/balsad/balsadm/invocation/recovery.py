@@ -33,7 +33,7 @@ from balsad.balsadm.doctor.control_plane.empty_store import find_empty_store
 from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.process_watch import ProcessWatch
-from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
+from balsad.balsadm.hosts.transport.reading import HostReadings, reading_hosts
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import ChosenContext, DelegatedContext
 from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_merge
@@ -133,7 +133,7 @@ class Recovery:
         self.answers = answers
         self.dialog = dialog
         self._make_claim = make_claim
-        self._host_surveys = HostSurveys()
+        self._host_readings = HostReadings()
         """What the last survey has read from the hosts."""
         self.steps: list[dict[str, object]] = []
         """What has been run, for the JSON result: each step's command, action, exit code and result."""
@@ -159,7 +159,7 @@ class Recovery:
         while not _is_final(report, situation):
             self.output.result["situation"] = situation.id.value
             self.dialog.describe(report, situation)
-            with surveying_once(self._host_surveys):
+            with reading_hosts(self._host_readings):
                 require_root(self.context)
             action = situation.action
             if action is None and self._reload_units(report):
@@ -261,8 +261,8 @@ class Recovery:
         checks = [*_CHECKS, *_ALSO_REPORTED]
         if any(isinstance(action, Rebuild) for action in self.attempted):  # it has compared the keys of all members
             checks.remove("hash-differs")
-        self._host_surveys = HostSurveys()
-        with surveying_once(self._host_surveys):
+        self._host_readings = HostReadings()
+        with reading_hosts(self._host_readings):
             self.context.announce_cluster()  # without a cluster file, this inspects the local host
             report = examine(self.context, checks, depth=Depth.REPAIR, new_addresses=moved, gone=answers.gone)
         is_found = report.members or report.facts.refused_access
@@ -428,7 +428,7 @@ class Recovery:
             gone = (*action.gone, *sorted(self.answers.gone.intersection(report.facts.waiting_names) - {*action.gone}))
             requested = replace(action, members=(*action.members, *self.context.flags.texts("members")), gone=gone)
         step = DelegatedContext(self.context, requested)
-        survey = Diagnosed(report.members, self._host_surveys.for_later(_changing_hosts(report)))
+        survey = Diagnosed(report.members, self._host_readings.without(_changing_hosts(report)))
         self.dialog.announce(situation, requested)
         with step.running():
             try:

@@ -91,11 +91,11 @@ def _survey_once(
     if survey.facts.repair is not None:  # no other data can be chosen while an operation is unfinished
         return survey
     # Code for hosts is imported late in this module, so that `status` of a healthy cluster starts quickly.
-    from balsad.balsadm.hosts.survey_cache import surveying_once
+    from balsad.balsadm.hosts.transport.reading import reading_hosts
     from balsad.balsadm.survey.copies.comparison import with_copies
 
     # ssh does not prompt here: the search may lead to a host that was replaced years ago.
-    with visiting_hosts(depth), surveying_once():
+    with visiting_hosts(depth), reading_hosts():
         return replace(survey, facts=with_copies(sources, survey.facts, survey.visits, uses_ssh=True))
 
 
@@ -109,7 +109,7 @@ def survey_members(
     if all_serve and not depth.is_thorough:
         facts = facts_from_probes(sources, members, depth)
         return ClusterSurvey(_with_waiting_members(sources, facts, {}, depth), members)
-    from balsad.balsadm.hosts.survey_cache import surveying_once
+    from balsad.balsadm.hosts.transport.reading import reading_hosts
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
     from balsad.balsadm.survey.host_visits.conclusions import with_hidden_quorum, with_visits
     from balsad.balsadm.survey.host_visits.wiring import with_broken_links
@@ -123,7 +123,7 @@ def survey_members(
         renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
         renew_deadline()
-        with surveying_once():
+        with reading_hosts():
             facts = with_broken_links(sources, with_visits(facts, visits), visits, {*gone, *(new_addresses or ())})
     facts = _with_waiting_members(sources, with_hidden_quorum(facts), visits, depth)
     is_explained_by_url = not members and bool(facts.broken_links)  # a wrong URL also sends ssh to the wrong host
@@ -139,10 +139,10 @@ def _with_waiting_members(sources: SurveyInputs, facts: Facts, visits: Mapping[s
         return facts
     if depth is Depth.FAILED_HOSTS and not _may_lack_members(facts, connection):
         return facts
-    from balsad.balsadm.hosts.survey_cache import surveying_once
+    from balsad.balsadm.hosts.transport.reading import reading_hosts
     from balsad.balsadm.survey.member_search.waiting_members import with_waiting_members
 
-    with visiting_hosts(depth), surveying_once():
+    with visiting_hosts(depth), reading_hosts():
         return with_waiting_members(sources, facts, {name: visit.installation for name, visit in visits.items()}, depth)
 
 

@@ -21,8 +21,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.processes import process_questions
 from balsad.balsadm.hosts.retirement import read_records
-from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.hosts.described import described_hosts
 from tests.kit.programs.fake_etcd import running
@@ -96,7 +96,7 @@ def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pyte
     monkeypatch.setattr("balsad.balsadm.hosts.detection.process_questions", surveyed)
     settings = {"data-dir": "/nonexistent/data", "start": "true", "stop": "true", "ssh": ""}
 
-    @surveying_once()
+    @reading_hosts()
     def plan() -> None:
         installations = [inspect_installation(KnownMember(name=name), settings) for name in ("m1", "m2")]
         on_all([installation.host for installation in installations], reinspect)
@@ -109,12 +109,12 @@ def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pyte
 
 def test_a_plan_reuses_its_readings_and_the_next_plan_sees_a_change(tmp_path: Path) -> None:
     host = MemberHost(name="m1", data_dir=str(tmp_path))
-    with surveying_once():
+    with reading_hosts():
         before = read_records(host)
         (tmp_path / "member").write_text("m1 is in no cluster now.")
         assert read_records(host) == before
 
-    with surveying_once():
+    with reading_hosts():
         assert read_records(host) != before
 
 

@@ -9,8 +9,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.interface import HostFailed
-from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.interface import HostFailed, LocalTransport
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import read_positions
@@ -43,8 +42,8 @@ def read_member(tmp_path):
 
 
 def wrap_scripts(monkeypatch, wrap):
-    run = Machine.run
-    monkeypatch.setattr(Machine, "run", lambda self, script, **options: run(self, wrap(script), **options))
+    prepare = LocalTransport.prepare
+    monkeypatch.setattr(LocalTransport, "prepare", lambda self, script, **more: prepare(self, wrap(script), **more))
 
 
 @pytest.fixture

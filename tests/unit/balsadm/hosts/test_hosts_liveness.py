@@ -26,7 +26,7 @@ RESTARTING, FAILED = "ActiveState=activating\nSubState=auto-restart", "ActiveSta
 def shown(monkeypatch):
     shown = SimpleNamespace(pid="", state="")
     monkeypatch.setattr(Supervisor, "pid", lambda _: shown.pid)
-    monkeypatch.setattr(Machine, "run", lambda *_, **options: shown.state)
+    monkeypatch.setattr(Machine, "read", lambda *_, **options: shown.state)
     return shown
 
 

@@ -9,8 +9,8 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.doctor.installed_settings import newer_config
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.inputs import Depth, visiting_hosts
 from balsad.balsadm.survey.member_search.member_hosts import inspect_members
@@ -22,7 +22,7 @@ def run(context: Context) -> None:
     output, names = context.output, [name.lstrip("-") for name in context.args]
     context.session.needs_login = False  # the hosts show the settings, also without a quorum
     context.announce_cluster()
-    with visiting_hosts(Depth.ALL_HOSTS, may_prompt=True), surveying_once():
+    with visiting_hosts(Depth.ALL_HOSTS, may_prompt=True), reading_hosts():
         members = inspect_members(context.session, connect(context.session, may_be_down=True), with_unstarted=True)
         edited = [finding for found in on_all(members, newer_config) for finding in found]
     members.sort(key=lambda member: member.name)

@@ -20,11 +20,12 @@ file_size() { if [ -e "$1" ]; then stat -L -c %s "$1"; else echo 0; fi; }
 # PATH BLOCK-BYTES FIRST COUNT
 read_blocks() { dd if="$1" bs="$2" skip="$3" count="$4" 2> /dev/null || :; }
 
-# PATH BLOCK-BYTES COUNT. A named pipe has no size, and is not read.
+# PATH BLOCK-BYTES COUNT. A file without a size, such as a named pipe, has its error in place of the blocks.
 read_head() {
-    if [ ! -e "$1" ]; then echo 0; return; fi
-    stat -L -c '%s %i %z' "$1" || exit
-    if [ -s "$1" ]; then read_blocks "$1" "$2" 0 "$3"; fi
+    status=0
+    if [ -e "$1" ]; then status=$(stat -L -c '%s %i %z' "$1") || exit; fi
+    echo "$status"
+    if [ "${status%% *}" = 0 ]; then read_error "$1" "$2" 0 1; else read_blocks "$1" "$2" 0 "$3"; fi
 }
 
 # PATH BLOCK-BYTES FIRST COUNT. Prints why `read_blocks` fails, unless the file does not exist.

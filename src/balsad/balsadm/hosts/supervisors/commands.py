@@ -133,7 +133,7 @@ class CommandSupervisor(ShellSupervisor):
         """The output of the last start command, which includes that of a server that it left in the background."""
         if not self.host.start:
             return self._detected.log(lines)
-        return self._machine.run(own_functions(self.host).call("start_log", lines)).splitlines()
+        return self._machine.read(own_functions(self.host).call("start_log", lines), is_live=True).splitlines()
 
     def start_command(self) -> str:
         host = self.host
@@ -215,7 +215,7 @@ def _is_defined(member: Installation) -> bool:
 def _start_text(host: MemberHost) -> str:
     """The start command, and the scripts that it names."""
     scripts = [word for word in host.start.split() if word.startswith("/")]
-    texts = machine_of(host).run(_QUESTIONS.call("print_scripts", *scripts)) if scripts else ""
+    texts = machine_of(host).read(_QUESTIONS.call("print_scripts", *scripts)) if scripts else ""
     return f"{host.start}\n{texts}"
 
 

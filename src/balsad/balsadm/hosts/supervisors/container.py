@@ -70,16 +70,18 @@ class ContainerSupervisor(CommandSupervisor):
         return _LIVENESS_BY_STATUS.get(status, Liveness.UNKNOWN)
 
     def _status_and_exit_code(self) -> list[str]:
-        return self._machine.run(_SCRIPT.call("container_state", *self._names)).split()[-2:]
+        return self._machine.read(_SCRIPT.call("container_state", *self._names), is_live=True).split()[-2:]
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
-        return self._machine.run(_SCRIPT.call("container_log", *self._names, lines)).splitlines()
+        return self._machine.read(_SCRIPT.call("container_log", *self._names, lines), is_live=True).splitlines()
 
     def restart_record(self) -> RestartRecord | None:
-        count = self._machine.run(_SCRIPT.call("container_restarts", *self._names))
+        count = self._machine.read(_SCRIPT.call("container_restarts", *self._names), is_live=True)
         if not count.isdecimal() or int(count) < RESTARTS_MIN:
             return None
-        log = self._machine.run(_SCRIPT.call("container_events", *self._names, RESTART_WINDOW_S, LIFE_EVENTS))
+        log = self._machine.read(
+            _SCRIPT.call("container_events", *self._names, RESTART_WINDOW_S, LIFE_EVENTS), is_live=True
+        )
         return RestartRecord(count=int(count), lines=log.splitlines())
 
     def log_command(self) -> str:
@@ -155,14 +157,14 @@ def containers_in(output: str) -> list[Container]:
 def read_containers(probe: Probe, units: Sequence[EtcdServer], *, uses_sudo: bool) -> list[EtcdServer]:
     """The servers in containers that keep their data on the host. Raises Problem."""
     containers = containers_in(
-        replace(probe.machine, as_root=False).run(_SCRIPT.call("describe_containers", *RUNTIMES))
+        replace(probe.machine, as_root=False).read(_SCRIPT.call("describe_containers", *RUNTIMES))
     )
     if uses_sudo:  # root and the ssh user may each have containers of their own
         # Without root, podman maps the container's users to others.
         containers = [
             replace(item, user="", hides_user=True) if item.runtime == "podman" else item for item in containers
         ]
-        root_containers = containers_in(probe.machine.run(_SCRIPT.call("describe_containers", *RUNTIMES)))
+        root_containers = containers_in(probe.machine.read(_SCRIPT.call("describe_containers", *RUNTIMES)))
         containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in root_containers), *containers]
     unique = list({container.id: container for container in containers}.values())
     # With --rm, a stopped member has no container that could be asked.

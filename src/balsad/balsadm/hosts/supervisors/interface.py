@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, ClassVar, Final
+from typing import ClassVar, Final
 
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.next_command import balsadm
@@ -33,9 +33,9 @@ from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.repair_lock import LockFile, LockStore
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.reading import reading_live
 
 STOP_WAIT_S: Final = 120
 """How long a member may take to exit once it was asked to stop.
@@ -436,18 +436,6 @@ class Supervisor(ABC):
         """As much of the log as a diagnosis needs."""
         return self.log(DIAGNOSIS_LINES)
 
-    def diagnosis_facts(self) -> list[Fact[Any]]:
-        """What `state` and `log` read, for a round that asks it in advance."""
-        return []
-
-    def restart_facts(self) -> list[Fact[Any]]:
-        """Likewise for `restart_record`."""
-        return []
-
-    def start_facts(self) -> list[Fact[Any]]:
-        """Likewise for `require_startable`."""
-        return []
-
     def running(self) -> EtcdServer | None:
         """The member's process. Its paths may be those inside its container; an inspection translates them."""
         host = self.host
@@ -458,7 +446,11 @@ class Supervisor(ABC):
         return next(iter(by_both or by_data or by_address), None)
 
     def _processes(self) -> list[EtcdServer]:
-        return [server for server in self._survey(self.host, False).servers if server.pid]
+        return self._surveyed_processes(with_containers=False)
+
+    def _surveyed_processes(self, *, with_containers: bool) -> list[EtcdServer]:
+        with reading_live():
+            return [server for server in self._survey(self.host, with_containers).servers if server.pid]
 
     def pid(self) -> str:
         """The ID of the member's process; empty if it is not running."""

@@ -11,10 +11,10 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import require_mounted
-from balsad.balsadm.hosts.processes import processes_fact, read_processes
+from balsad.balsadm.hosts.processes import process_questions, read_processes
 from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor
-from balsad.balsadm.hosts.survey_cache import read_fact
 from balsad.balsadm.hosts.transport.machine import CALL_S, Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
 
 CONTROL: Final = load_script(__name__, "control.sh")
@@ -62,13 +62,13 @@ class ShellSupervisor(Supervisor):
 
         A full survey is made only to translate a container's paths.
         """
-        probe = read_fact(machine_of(self.host), processes_fact(machine_of(self.host)))
+        probe = Probe(machine_of(self.host)).ask(process_questions(), is_live=True)
         processes = list(read_processes(probe))
         servers = [process.describe(probe, {}) for process in processes]
         if len(by_address := [server for server in servers if server.has_address(self.host.peer_urls)]) == 1:
             return by_address
         if any(process.container_id for process in processes):
-            return [server for server in self._survey(self.host, not self.host.manifest).servers if server.pid]
+            return self._surveyed_processes(with_containers=not self.host.manifest)
         return servers
 
     def _call(self, function: str, timeout_s: float = STOP_WAIT_S, process: EtcdServer | None = None) -> None:

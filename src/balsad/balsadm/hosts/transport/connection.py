@@ -50,8 +50,13 @@ class Request:
 
 class Completed(NamedTuple):
     code: int
-    output: str
+    data: bytes
     errors: str
+
+    @property
+    def output(self) -> str:
+        """`data` as text, without surrounding whitespace."""
+        return _text(self.data)
 
 
 class Interrupted(Exception):
@@ -116,8 +121,8 @@ class Connection:
             if request.consume is not None:
                 request.consume(io.BufferedReader(_Part(exchange)))
                 exchange.skip_part()
-            output = exchange.read_part() if request.consume is None else ""
-            errors, code = exchange.read_part(), exchange.read_part()
+            data = exchange.read_part() if request.consume is None else b""
+            errors, code = _text(exchange.read_part()), exchange.read_part()
         except Interrupted as interrupted:
             self._end(is_expected=not interrupted.is_late)
             interrupted.has_begun, interrupted.code = has_begun, self._process.returncode
@@ -130,7 +135,7 @@ class Connection:
             self._input.close()
         if exchange.input_error is not None:
             raise exchange.input_error
-        return Completed(int(code), output, errors)
+        return Completed(int(code), data, errors)
 
     def close(self) -> None:
         self._end(is_expected=not self._is_busy and not self._linger_s)
@@ -218,13 +223,13 @@ class _Exchange:
         """Set the blocks that are sent during the following reads. With `is_last`, the input is closed after them."""
         self._blocks, self._is_last = iter(blocks), is_last
 
-    def read_part(self) -> str:
-        """Receive up to the next boundary, and return the text before it."""
+    def read_part(self) -> bytes:
+        """Receive up to the next boundary, and return what is before it."""
         while (end := self._find_boundary()) < 0:
             self._receive()
-        text = _text(self.pending[:end])
+        part = bytes(self.pending[:end])
         self._drop(end + len(self._boundary))
-        return text
+        return part
 
     def skip_part(self) -> None:
         """Discard the output up to the next boundary. Until that arrives, its tail is kept for an error message."""

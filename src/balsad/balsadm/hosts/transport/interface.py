@@ -118,6 +118,8 @@ class Transport(ABC):
 
     can_read_keys: ClassVar[bool] = True
     """Whether its shell is expected to have `openssl`."""
+    keeps_answers: ClassVar[bool] = True
+    """Whether a `HostReading` may keep what the host has answered, and ask it in advance."""
 
     def __init__(self, address: str, member: str, *, needs_data: bool = True) -> None:
         self.address = address
@@ -133,6 +135,11 @@ class Transport(ABC):
     @abstractmethod
     def command(self) -> list[str]:
         """The local command that starts a POSIX shell on the host."""
+
+    @property
+    def awaits_password(self) -> bool:
+        """Whether scripts would run as root if the operator were asked for a password."""
+        return False
 
     def prepare(self, script: str, *, as_root: bool) -> str:
         """The script, with what makes it run as the right user."""
@@ -151,9 +158,9 @@ class Transport(ABC):
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
 
-    def failure(self, completed: Completed) -> Problem:
+    def failure(self, completed: Completed, *, as_root: bool) -> Problem:
         """The error of a script that has failed."""
-        return HostFailed(self.place, self.member, describe_failure(*completed))
+        return HostFailed(self.place, self.member, describe_failure(completed.code, completed.output, completed.errors))
 
     def interruption(self, interrupted: Interrupted) -> Problem:
         """The error of a connection that has ended before the frame did."""

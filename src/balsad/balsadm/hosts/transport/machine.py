@@ -1,5 +1,8 @@
 """`Machine`: runs scripts on a host, whether that is this machine, a pod or a host behind ssh.
 
+`Machine.read` asks for a fact, which a reading may have (reading.py). `Machine.run` always makes a call of its own:
+for a change, a transfer or a measurement.
+
 `on_all` calls several hosts in parallel, and `visiting` gives all calls in a block one deadline.
 """
 
@@ -16,7 +19,6 @@ from dataclasses import dataclass, field, replace
 from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Completed, Consumer, Interrupted, Request
@@ -28,7 +30,8 @@ from balsad.balsadm.hosts.transport.interface import (
     Transport,
 )
 from balsad.balsadm.hosts.transport.pods.exec import PodTransport
-from balsad.balsadm.hosts.transport.script import load_script
+from balsad.balsadm.hosts.transport.reading import READINGS, UNANSWERED, Fact, HostReading, Unanswered, join_facts
+from balsad.balsadm.hosts.transport.script import Command, load_script
 from balsad.balsadm.hosts.transport.ssh import SshTransport, without_prompts
 
 T = TypeVar("T")
@@ -128,6 +131,44 @@ class Machine:
         transport_class = next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))
         return transport_class(self.ssh, self.member, needs_data=self.needs_data)
 
+    def read(self, command: Command, *, is_live: bool = False, timeout_s: float = CALL_S) -> str:
+        """Return the output of a command that only reads, without surrounding whitespace.
+
+        `is_live`: it changes by itself, so that a reading does not keep it.
+        """
+        return self._answer(Fact(command, timeout_s, is_live)).output
+
+    def read_bytes(self, command: Command) -> bytes:
+        """Return the exact output of a live fact."""
+        return self._answer(Fact(command, CALL_S, is_live=True)).data
+
+    @property
+    def reading(self) -> HostReading | None:
+        """Its part of the enclosing `reading_hosts`; None outside one, and for a pod."""
+        if (readings := READINGS.get()) is None or not self._transport.keeps_answers:
+            return None
+        return readings.by_host.setdefault((self.ssh, self.as_root), HostReading(self._ask))
+
+    def _answer(self, fact: Fact) -> Completed:
+        reading, unanswered = self.reading, UNANSWERED.get()
+        if reading is None:
+            (answer,) = self._ask([fact])
+        elif unanswered is None:
+            answer = reading.read(fact, self._ask)
+        elif fact in reading.answers:
+            answer = reading.answers[fact]
+        else:
+            unanswered.append((reading, fact))
+            raise Unanswered
+        return self._require_success(answer)
+
+    def _ask(self, facts: Sequence[Fact]) -> list[Completed]:
+        script, split = join_facts(facts)
+        answers = split(self._exchange(Request(script, max(fact.timeout_s for fact in facts))))
+        if self._transport.awaits_password and (reading := self.reading) is not None:
+            reading.lacks_root = True
+        return answers
+
     def run(
         self,
         command: str,
@@ -146,8 +187,20 @@ class Machine:
             with open(send, "rb", buffering=0) as file:
                 blocks = iter(lambda: file.read(BLOCK_BYTES), b"")
                 return self.run(command, send=blocks, consume=consume, timeout_s=timeout_s)
+        request = Request(command, timeout_s, [send] if isinstance(send, bytes) else send, consume)
+        return self._require_success(self._exchange(request)).output
+
+    def _require_success(self, completed: Completed) -> Completed:
+        if completed.code:
+            raise self._transport.failure(completed, as_root=self.as_root)
+        return completed
+
+    def _exchange(self, request: Request) -> Completed:
+        """Make one call, within the limits of the enclosing `visiting`."""
+        if UNANSWERED.get() is not None:  # a round is only trying the reader
+            raise Unanswered
         if (visit := _visit.get()) is None:
-            return self._call(command, send, consume, timeout_s)
+            return self._call(request)
         if not visit.uses_ssh and isinstance(self._transport, SshTransport):
             raise HostSkipped(self.place, self.member, "ssh is not used")
         if failure := visit.failures.get(self.ssh):
@@ -155,34 +208,22 @@ class Machine:
         least_s = _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S  # granted even after the deadline
         limit_s = max(round(visit.deadline - ATTENDANCE.clock()), least_s)
         try:
-            return self._call(command, send, consume, min(timeout_s, limit_s))
+            return self._call(replace(request, timeout_s=min(request.timeout_s, limit_s)))
         except HostUnreachable as problem:
             visit.failures[self.ssh] = problem
             raise
 
-    def failure(self, completed: Completed) -> Problem:
-        """Return the error of a script that has failed in a round."""
+    def _call(self, request: Request) -> Completed:
+        """Run a request through the transport. A timeout or a broken connection raises Problem."""
         transport = self._transport
-        transport.prepare("", as_root=self.as_root)
-        return transport.failure(completed)
-
-    def _call(
-        self, command: str, send: bytes | Iterable[bytes] | None, consume: Consumer | None, timeout_s: float
-    ) -> str:
-        """Run a command through the transport. A timeout, a broken connection or a failure raises Problem."""
-        transport = self._transport
-        script = transport.prepare(command, as_root=self.as_root)
         try:
-            completed = transport.call(Request(script, timeout_s, [send] if isinstance(send, bytes) else send, consume))
+            return transport.call(replace(request, script=transport.prepare(request.script, as_root=self.as_root)))
         except Interrupted as interrupted:
             if not interrupted.is_late:
                 raise transport.interruption(interrupted) from None
             printed = [*interrupted.output.splitlines()[-1:], *interrupted.errors.splitlines()[-1:]]
-            reason = "; ".join([f"no response within {timeout_s:g} s", *printed])
+            reason = "; ".join([f"no response within {request.timeout_s:g} s", *printed])
             raise HostTimeout(self.place, self.member, reason) from None
-        if completed.code:
-            raise transport.failure(completed)
-        return completed.output
 
     def fetch(
         self,

@@ -6,13 +6,11 @@ section of the kind `file`, or `denied` if this user may not read it.
 
 from __future__ import annotations
 
-import secrets
 from collections import defaultdict
 from typing import Final
 
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.hosts.transport.script import Script, load_script
+from balsad.balsadm.hosts.transport.script import Command, Script, load_script
 from balsad.base.small_files import SETTINGS_BYTES_MAX
 
 _SCRIPT: Final = load_script(__name__, "probe.sh")
@@ -26,10 +24,16 @@ class Probe:
         self.sections: dict[str, dict[str, str]] = defaultdict(dict)
         """The text of each section, by kind and name."""
 
-    def ask(self, *calls: str) -> Probe:
-        fact = probe_fact(self.machine, *calls)
-        for kind, sections in fact.parse(self.machine.run(fact.script)).sections.items():
-            self.sections[kind].update(sections)
+    def ask(self, *calls: str, is_live: bool = False) -> Probe:
+        """Add the sections that these commands print. `is_live` is that of `Machine.read`."""
+        # The last section protects the trailing whitespace of the one before it.
+        command = Command.of(_SCRIPT.call("begin_probe"), *calls, "section end")
+        output = self.machine.read(command, is_live=is_live)
+        nonce, _, _ = output.partition("\n")
+        for section in output.split(f"\n{nonce} ")[1:]:
+            heading, _, text = section.partition("\n")
+            kind, _, name = heading.partition(" ")
+            self.sections[kind][name] = text
         return self
 
     def has(self, kind: str, name: str = "") -> bool:
@@ -53,20 +57,3 @@ class Probe:
         if path and not any(self.has(kind, path) for kind in ("file-start", "missing", "denied")):
             self.ask(Script().call("show_start", str(SETTINGS_BYTES_MAX + 1), path))
         return {path: self.sections["file-start"][path]} if self.has("file-start", path) else {}
-
-
-def probe_fact(machine: Machine, *calls: str, is_volatile: bool = False) -> Fact[Probe]:
-    """The fact whose value has the sections that these calls print."""
-    boundary = secrets.token_hex(12)
-
-    def parse(output: str) -> Probe:
-        probe = Probe(machine)
-        for section in output.split(f"\n{boundary} ")[1:]:
-            heading, _, text = section.partition("\n")
-            kind, _, name = heading.partition(" ")
-            probe.sections[kind][name] = text
-        return probe
-
-    # The last section protects the trailing whitespace of the one before it.
-    script = "\n".join([_SCRIPT.call("begin_probe", boundary=boundary), *calls, Script().call("section", "end")])
-    return Fact(script, parse, is_volatile, identity="\n".join(calls))

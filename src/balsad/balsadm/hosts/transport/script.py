@@ -5,13 +5,33 @@ from __future__ import annotations
 import pkgutil
 import re
 import shlex
+from typing import Self
+
+
+class _Library(str):
+    """The text of a file with functions."""
+
+    __slots__ = ()
 
 
 class Command(str):
-    """The text of a call. `parts` are its variables, libraries and last line, so that a round sends each once."""
+    """The text of a call. `parts` are its variables, libraries and lines, so that a round sends each once."""
 
     __slots__ = ("parts",)
     parts: tuple[str, ...]
+
+    @classmethod
+    def of(cls, *lines: str) -> Self:
+        """Join lines and other commands into one."""
+        parts = tuple(part for line in lines for part in (line.parts if isinstance(line, Command) else [line]))
+        command = cls("\n".join(parts))
+        command.parts = parts
+        return command
+
+    @property
+    def name(self) -> str:
+        """What it calls, and with which values. An edit of the functions does not change that."""
+        return "; ".join(line for part in self.parts if not isinstance(part, _Library) for line in part.splitlines())
 
 
 class Script:
@@ -29,11 +49,8 @@ class Script:
         return Script(*self._parts, *other._parts)
 
     def call(self, function: str, /, *arguments: object, **variables: object) -> Command:
-        """The command for `Machine.run` that sets the variables and calls a function. All values are quoted."""
-        whole = assign(**variables) + self + Script(shlex.join([function, *map(str, arguments)]))
-        command = Command(whole.text)
-        command.parts = whole._parts
-        return command
+        """The command that sets the variables and calls a function. All values are quoted."""
+        return Command.of(assign(**variables).text, *self._parts, shlex.join([function, *map(str, arguments)]))
 
 
 def assign(**variables: object) -> Script:
@@ -45,4 +62,4 @@ def load_script(module: str, name: str) -> Script:
     """Load a file from the directory `scripts` beside `module`, which is the caller's `__name__`."""
     content = pkgutil.get_data(module, f"scripts/{name}")
     assert content is not None
-    return Script(re.sub(r"(?m)^ *# shellcheck .*\n", "", content.decode()))
+    return Script(_Library(re.sub(r"(?m)^ *# shellcheck .*\n", "", content.decode())))

@@ -67,7 +67,7 @@ class SshTransport(Transport):
     _login_s = LOGIN_S
     """The time limit of the login. `call` lowers it to that of its request."""
     _needs_root = False
-    """Set by `prepare`, so that `call` supplies the sudo password and `failure` can blame sudo."""
+    """Set by `prepare`, so that `call` supplies the sudo password."""
 
     @staticmethod
     def reaches(address: str) -> bool:
@@ -109,6 +109,11 @@ class SshTransport(Transport):
         batch = [] if ATTENDANCE.may_prompt else ["-oBatchMode=yes"]
         return ["ssh", "-T", *login_options(), KEEPALIVE, *batch, "--", self.address, "sh"]
 
+    @property
+    def awaits_password(self) -> bool:
+        login = LOGINS.known(self.address)
+        return login is not None and login.wants_password
+
     def prepare(self, script: str, *, as_root: bool) -> str:
         """Wrap the script so that it runs as root, if that is asked for."""
         self._needs_root = as_root
@@ -132,11 +137,11 @@ class SshTransport(Transport):
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, _SESSION_PAUSE_S_MAX)
 
-    def failure(self, completed: Completed) -> Problem:
+    def failure(self, completed: Completed, *, as_root: bool) -> Problem:
         """Return the error of a script that has failed. If it was denied access, add why sudo does not work."""
-        if self._needs_root and "Permission denied" in completed.errors and (reason := sudo_error(self.address)):
+        if as_root and "Permission denied" in completed.errors and (reason := sudo_error(self.address)):
             completed = completed._replace(errors=f"{completed.errors}\n{reason}")
-        return super().failure(completed)
+        return super().failure(completed, as_root=as_root)
 
     def interruption(self, interrupted: Interrupted) -> HostUnreachable:
         """Return the error for a connection that ended before the script did.

@@ -23,7 +23,7 @@ from balsad.balsadm.history.opening.snapshot_file import SnapshotDamaged
 from balsad.balsadm.history.opening.sources import OpenedSource
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
-from balsad.balsadm.hosts.survey_cache import surveying_once
+from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.launcher import Launcher, file_access
@@ -69,7 +69,7 @@ def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
         planner = _make_planner(launcher, action, cluster, journal, origin_of(context, None))
         if isinstance(action, SalvageData):
             return _run(runner, planner)
-        with surveying_once(runner.host_surveys):
+        with reading_hosts(runner.host_readings):
             is_from_member = not action.source or action.source in planner.found.membership.names
         if is_from_member:
             return _run(runner, planner)

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import compress
 from typing import Final
 
@@ -40,10 +41,10 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
-from balsad.balsadm.hosts.rounds import gate_facts
-from balsad.balsadm.hosts.survey_cache import in_one_round
+from balsad.balsadm.hosts.rounds import Reader, in_one_round
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.reading import HostReadings, reading_hosts
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Item, NextStep
@@ -51,7 +52,7 @@ from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
-from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_files.positions import position_readers, read_positions
 from balsad.balsadm.survey.write_loss.corrected_estimate import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
@@ -292,15 +293,20 @@ class DataGate:
 
         `are_stopped`: the members no longer run, so only their files count. `compares_keys`: also find the lost keys.
         """
-        with in_one_round(displacement.hosts, lambda host: gate_facts(host, self._journal.stamp)):
+
+        def readers(host: MemberHost) -> list[Reader]:
+            process = [] if are_stopped else [supervisor_of(host).pid]
+            return [partial(self._is_placed, host), *position_readers(host), *process]
+
+        with reading_hosts(HostReadings()), in_one_round(displacement.hosts, readers):  # nothing earlier counts
             are_placed = on_all(displacement.hosts, self._is_placed)
             hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
             if not hosts:
                 return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
             positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
+            serving = [] if are_stopped else self._serving(hosts, positions)
         names = [host.name for host in hosts]
         kept = displacement.kept(hosts, positions)
-        serving = [] if are_stopped else self._serving(hosts, positions)
         # `PLAN` is done once the operation has begun. Members that it has emptied may have formed a cluster since.
         if PLAN in self._journal.done and _is_empty_cluster(serving, kept, len(displacement.hosts)):
             serving = []  # If it accepts a write before its stop, that is refused as unannounced.

@@ -21,8 +21,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.rejoining import UNFORCED, require_intact_files, require_rejoins
-from balsad.balsadm.hosts.rounds import start_facts
-from balsad.balsadm.hosts.survey_cache import in_one_round
+from balsad.balsadm.hosts.rounds import in_one_round, start_readers
 from balsad.balsadm.operations.engine.intent import Intent
 
 
@@ -43,7 +42,7 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
     """
     if host in intent.installed or intent.is_manual:
         return None
-    with in_one_round([host], lambda _: start_facts(reinspect(host)) if host.name in intent.started else ()):
+    with in_one_round([host], lambda _: start_readers(reinspect(host)) if host.name in intent.started else ()):
         return _check_host(host, intent, endpoints)
 
 

@@ -46,10 +46,11 @@ from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.rounds import read_again
 from balsad.balsadm.hosts.staging import LocalCopyDamaged
-from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
-from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable, reusing_shells
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.reading import HostReadings, reading_hosts
 from balsad.balsadm.operations.engine import abandon, gate, lock, resumption, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
@@ -106,7 +107,7 @@ class Runner:
     """None without --observe: a resumed operation then keeps its own period."""
     report_member: Callable[[MemberHost], JournalFacts] | None = None
     """Prints why a member has not come back. The steps receive it as `Runtime.report_member`."""
-    host_surveys: HostSurveys | None = None
+    host_readings: HostReadings | None = None
     """Of the diagnosis that has chosen the operation. The first plan uses them; the second reads the hosts again."""
 
     @property
@@ -152,7 +153,6 @@ class Runner:
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
         data_gate = DataGate(cluster, journal, self.output)
 
-        @surveying_once()
         def plan() -> Operation[P] | None:
             planned = make_plan()
             if planned is None:
@@ -167,7 +167,8 @@ class Runner:
         # First, because a planner would report the effects of a running operation as faults.
         cluster_lock.await_free_lease()
         began = time.monotonic()
-        with surveying_once(self.host_surveys), self.output.findings_as("cost"):
+        readings = self.host_readings or HostReadings()
+        with reading_hosts(readings), self.output.findings_as("cost"):
             if (operation := plan()) is not None:
                 check_other_members(cluster, self.session.connection, self.output, operation.intent())
         is_slow = time.monotonic() - began > _SLOW_PLAN_S
@@ -184,13 +185,13 @@ class Runner:
             self.output.status("operation.checks-again")
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
-            with surveying_once(self.host_surveys):  # it inspects only the hosts that do not change
+            with reading_hosts(readings.without(())):  # it inspects only the hosts that do not change
                 baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
             lock.acquire(cluster_lock, baseline.hosts, claim)
-            with reusing_shells():
+            with reading_hosts(read_again(readings)):
                 operation = plan_again(self.output, operation, plan)
-                if (displacement := operation.displacement()) is not None:
-                    data_gate.require_unchanged(displacement)
+            if (displacement := operation.displacement()) is not None:
+                data_gate.require_unchanged(displacement)
             self._begin(operation, cluster_lock, baseline)
             with self._reporting_interruption(operation):
                 self._perform(operation, cluster_lock, claim, baseline, data_gate)

@@ -18,11 +18,11 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.inspection import start_of
-from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.logins import expecting_lost_host
 from balsad.balsadm.hosts.transport.machine import (
     on_all,
 )
+from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits.cross_checks import with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
@@ -72,7 +72,7 @@ def visit_hosts(
         with expecting_lost_host() if is_lost else nullcontext():
             return _visit(session, examiner, member, new_addresses)
 
-    with surveying_once():  # caches what is installed on each host
+    with reading_hosts():  # caches what is installed on each host
         results = on_all(selected, visit)
         visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
         for member in selected:

@@ -19,16 +19,15 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from balsad.balsadm.base.problem import DataOffVolume, FilesDeleted, OnlyOtherMembers, Problem, SettingsUnreadable
+from balsad.balsadm.base.problem import DataOffVolume, OnlyOtherMembers, Problem, SettingsUnreadable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
-from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
+from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.retirement import read_records
-from balsad.balsadm.hosts.rounds import visiting_facts
-from balsad.balsadm.hosts.survey_cache import in_one_round
+from balsad.balsadm.hosts.rounds import in_one_round
 from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
@@ -49,6 +48,7 @@ from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
     is_known_to_be_stopped,
 )
+from balsad.balsadm.survey.host_visits.readers import failing_readers, serving_readers
 from balsad.balsadm.survey.host_visits.rejected_clients import find_rejected_clients
 from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
@@ -106,6 +106,13 @@ class HostExaminer:
     def _peer_hosts(self) -> frozenset[str]:
         return frozenset(hostname_of(url) for member in self.facts.members for url in member.peer_urls)
 
+    @property
+    def _will_search_copies(self) -> bool:
+        """Whether the survey will probably list the copies on each host. After a usual outage, it does not."""
+        facts = self.facts
+        all_serve = all(member.health.is_serving for member in facts.members)
+        return facts.repair is None and (all_serve or not facts.has_quorum)
+
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
         if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
@@ -114,10 +121,13 @@ class HostExaminer:
 
         if installation.problem is not None:
             return self._examine_unconfirmed(member, installation, installation.problem)
-        is_serving = _counts_as_serving(member, installation)
-        facts = visiting_facts(installation, is_serving=is_serving, is_thorough=self.depth.is_thorough)
-        with in_one_round([installation.host], lambda _: facts):
-            return self._examine_serving(installation) if is_serving else self._examine_failing(member, installation)
+        host, copies = installation.host, self._will_search_copies
+        if _counts_as_serving(member, installation):
+            with in_one_round([host], lambda _: serving_readers(installation, self.depth, searches_copies=copies)):
+                return self._examine_serving(installation)
+        readers = failing_readers(installation, member.health, self.depth, searches_copies=copies)
+        with in_one_round([host], lambda _: readers):
+            return self._examine_failing(member, installation)
 
     def _examine_unconfirmed(self, member: MemberFacts, installation: Installation, problem: Problem) -> Visit:
         """Examine a host on which the member's installation was not found, or not confirmed."""
@@ -156,7 +166,8 @@ class HostExaminer:
         if not reads_files:
             return visit
         visit = visit.with_evidence(
-            deleted_path=_find_deleted_file(installation), full_disk=obstacles.full_disk(host, obstacles.GROWTH_BYTES)
+            deleted_path=obstacles.deleted_file(installation),
+            full_disk=obstacles.full_disk(host, obstacles.GROWTH_BYTES),
         )
         try:
             visit = visit.with_evidence(wrong_keys=read_wrong_keys(host))
@@ -283,12 +294,3 @@ def _read_settings_and_mounts(installation: Installation) -> HostEvidence:
         return evidence
     peer_listen_urls = tuple(urls_of(server.flags, "listen-peer-urls"))
     return replace(evidence, installed_name=server.name, peer_listen_urls=peer_listen_urls)
-
-
-def _find_deleted_file(installation: Installation) -> str:
-    """Return the path of the db file or WAL that was deleted under a running member; empty if both exist."""
-    try:
-        require_intact_files(installation)
-    except FilesDeleted as problem:
-        return str(problem.facts["path"])
-    return ""

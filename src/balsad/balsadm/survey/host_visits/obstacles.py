@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.next_command import Advice, chain
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import FilesDeleted, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import (
@@ -33,7 +33,7 @@ from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.path_access import require_path_access, require_tls_files
 from balsad.balsadm.hosts.placement import denied_file
 from balsad.balsadm.hosts.programs import program_error, unknown_flags
-from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.hosts.supervisors.statefulset.ownership import chown_command
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import machine_of
@@ -70,6 +70,15 @@ def unmounted(installation: Installation) -> Obstacle | None:
     # It has started on the empty mount point, and must stop before the disk hides its files.
     command = " && ".join(filter(None, [supervisor_of(host).stop_command(), check.command]))
     return Obstacle(id="unmounted-running", command=command, facts=facts)
+
+
+def deleted_file(installation: Installation) -> str:
+    """Return the path of the db file or WAL that was deleted under a running member; empty if both exist."""
+    try:
+        require_intact_files(installation)
+    except FilesDeleted as problem:
+        return str(problem.facts["path"])
+    return ""
 
 
 def full_disk(host: MemberHost, needed_bytes: int) -> Obstacle | None:

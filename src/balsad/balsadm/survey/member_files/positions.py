@@ -25,6 +25,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
@@ -34,12 +35,11 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
-from balsad.balsadm.hosts.last_segment import fetch_segments_since
+from balsad.balsadm.hosts.last_segment import fetch_segments_since, read_segments
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.rounds import file_facts
+from balsad.balsadm.hosts.rounds import Reader, in_one_round
 from balsad.balsadm.hosts.stored_copies import fetch_log
-from balsad.balsadm.hosts.survey_cache import in_one_round
-from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import (
@@ -69,7 +69,6 @@ _locks: Final[dict[tuple[str, str], threading.Lock]] = {}
 """By ssh destination and data dir. Of two threads that ask for the same files, the second finds them in the cache."""
 
 
-@reusing_shells()
 def read_positions(
     hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None, whole_log: bool = False
 ) -> list[DataPosition]:
@@ -81,7 +80,8 @@ def read_positions(
 
     def read(host: MemberHost) -> DataPosition | None:
         try:
-            with _locks.setdefault((host.ssh, host.data_dir), threading.Lock()), in_one_round([host], file_facts):
+            lock = _locks.setdefault((host.ssh, host.data_dir), threading.Lock())
+            with lock, in_one_round([host], position_readers):
                 return _read_host(host, scratch, whole_log=whole_log)
         except FilesInUse:
             if or_ask is None:
@@ -92,6 +92,16 @@ def read_positions(
         os.makedirs(scratch, exist_ok=True)
         positions = on_all(hosts, read)
     return [position or _ask_member(or_ask, host) for host, position in zip(hosts, positions, strict=True)]
+
+
+def position_readers(host: MemberHost) -> list[Reader]:
+    """List what `read_positions` begins with. The fingerprint is first, so that no other answer is older."""
+    return [
+        partial(placement.fingerprint, host),
+        partial(_require_permission, host),
+        partial(read_segments, machine_of(host), host.log_dir),
+        partial(_read_db, host),
+    ]
 
 
 def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:

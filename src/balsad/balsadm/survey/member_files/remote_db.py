@@ -54,8 +54,8 @@ class _RemoteFile:
         self._path = path
         self._head = read_head(machine, path, _BLOCK_BYTES, _WINDOW_BYTES // _BLOCK_BYTES)
         self._version = self._head.status + blake2b(self._head.data).digest()
-        if self._head.size_bytes == 0:
-            self._raise_read_error(first_block=0, count=1)
+        if self._head.error:
+            raise ValueError(self._head.error)
 
     def __len__(self) -> int:
         return self._head.size_bytes
@@ -73,17 +73,15 @@ class _RemoteFile:
         first_block, offset = divmod(index.start, _BLOCK_BYTES)
         count = math.ceil(index.stop / _BLOCK_BYTES) - first_block
         data = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)[offset : offset + wanted_bytes]
-        if len(data) < wanted_bytes:
-            self._raise_read_error(first_block, count)
+        # Bytes may be missing because of an error, and not because the file ends.
+        if len(data) < wanted_bytes and (
+            error := read_error(self._machine, self._path, _BLOCK_BYTES, first_block, count)
+        ):
+            raise ValueError(error)
         return data
 
     def _window(self, number: int) -> bytes:
         return _read_window(self._machine, self._path, self._version, number) if number else self._head.data
-
-    def _raise_read_error(self, first_block: int, count: int) -> None:
-        """Ask the host whether bytes are missing because of an error, and not because the file ends."""
-        if error := read_error(self._machine, self._path, _BLOCK_BYTES, first_block, count):
-            raise ValueError(error)
 
     def close(self) -> None:
         """Nothing is open."""

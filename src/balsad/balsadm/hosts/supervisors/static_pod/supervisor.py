@@ -98,13 +98,13 @@ class StaticPodSupervisor(ShellSupervisor):
         state = super().state()
         if not exists(self._machine, self.host.manifest):
             return replace(state, description=f"{state.description} ({self.host.manifest} is missing)")
-        if not state.running and not self._machine.run(_KUBELET.call("kubelet_process")):
+        if not state.running and not self._machine.read(_KUBELET.call("kubelet_process"), is_live=True):
             return replace(state, description=f"{state.description} (no kubelet process was found)")
         return state
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         path = self._log_path()
-        text = self._machine.run(_KUBELET.call("tail", "-n", lines, path)) if path else ""
+        text = self._machine.read(_KUBELET.call("tail", "-n", lines, path), is_live=True) if path else ""
         return [_RUNTIME_PREFIX.sub("", line) for line in text.splitlines()]
 
     def restart_record(self) -> RestartRecord | None:
@@ -114,7 +114,7 @@ class StaticPodSupervisor(ShellSupervisor):
         if not count.isdecimal() or int(count) < RESTARTS_MIN:
             return None
         previous = f"{directory}/{int(count) - 1}.log"
-        log = self._machine.run(_KUBELET.call("recent_run", previous, RESTART_WINDOW_S, LIFE_EVENTS))
+        log = self._machine.read(_KUBELET.call("recent_run", previous, RESTART_WINDOW_S, LIFE_EVENTS), is_live=True)
         lines = [_RUNTIME_PREFIX.sub("", line) for line in log.splitlines()]
         return RestartRecord(count=int(count), lines=lines, has_only_last_run=True)
 
@@ -137,7 +137,7 @@ class StaticPodSupervisor(ShellSupervisor):
             prefix = f"{pod['metadata'].get('namespace', 'default')}_{pod['metadata']['name']}-"
         except PARSE_ERRORS:
             return ""
-        paths = self._machine.run(_KUBELET.call("container_logs", prefix, container)).splitlines()
+        paths = self._machine.read(_KUBELET.call("container_logs", prefix, container), is_live=True).splitlines()
         # The pod `etcd-events` has the prefix of the pod `etcd`, and the same node.
         return min(paths, key=lambda path: len(path.rpartition("_")[0]), default="")
 
@@ -197,7 +197,7 @@ class StaticPodSupervisor(ShellSupervisor):
     def lacks_image(self, image: str, running: EtcdServer | None) -> bool:
         if running is not None and not running.container_id:  # no container runtime runs it
             return False
-        return not self._machine.run(_KUBELET.call("has_image", image))
+        return not self._machine.read(_KUBELET.call("has_image", image))
 
 
 def read_pods(probe: Probe) -> list[EtcdServer]:

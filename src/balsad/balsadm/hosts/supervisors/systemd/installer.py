@@ -69,7 +69,7 @@ class UnitInstaller(ServiceInstaller):
     def overriding_files(self, root: str = "") -> list[str]:
         """List the drop-ins that would override the new unit. `root` is put before their directory."""
         directory = f"{root}{UNIT_DIRECTORY}/{self._host.service}.d"
-        return self._machine.run(_SCRIPT.call("overriding_drop_ins", directory)).splitlines()
+        return self._machine.read(_SCRIPT.call("overriding_drop_ins", directory)).splitlines()
 
     def target_path(self, settings: MemberSettings, path: str) -> str:
         """Return where this host gets its copy of the file at `path`, which belongs to another member's `settings`.

@@ -13,7 +13,7 @@ _SCRIPT: Final = load_script(__name__, "readers.sh")
 
 def other_readers(machine: Machine, service: str, path: str) -> list[str]:
     """List the units other than `service` that read a file, whether they run or not. Raises Problem."""
-    return sorted(set(machine.run(_SCRIPT.call("other_readers", service, path)).split()))
+    return sorted(set(machine.read(_SCRIPT.call("other_readers", service, path)).split()))
 
 
 def is_template_file(service: str, path: str) -> bool:

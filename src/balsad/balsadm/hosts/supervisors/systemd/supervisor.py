@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import PurePosixPath
-from typing import Any, Final
+from typing import Final
 
 from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -30,7 +30,6 @@ from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
 from balsad.balsadm.hosts.supervisors.interface import (
-    DIAGNOSIS_LINES,
     LIFE_EVENTS,
     LOG_LINES,
     Denial,
@@ -47,10 +46,7 @@ from balsad.balsadm.hosts.supervisors.systemd.unit_start import (
     find_denied_paths,
     find_start_fault,
     require_startable,
-    unit_fact,
 )
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -90,23 +86,8 @@ class SystemdSupervisor(ShellSupervisor):
     def functions(self) -> Script:
         return CONTROL
 
-    def diagnosis_facts(self) -> list[Fact[Any]]:
-        return [self._report_fact("unit_state"), self._log_fact(DIAGNOSIS_LINES)]
-
-    def restart_facts(self) -> list[Fact[Any]]:
-        return [self._report_fact("unit_restarts")]
-
-    def start_facts(self) -> list[Fact[Any]]:
-        return [unit_fact(self.host)]
-
-    def _report_fact(self, function: str) -> Fact[unit.Report]:
-        return Fact(CONTROL.call(function, unit=self.host.service), unit.Report, is_volatile=True)
-
-    def _log_fact(self, lines: int) -> Fact[list[str]]:
-        return Fact(CONTROL.call("unit_log", lines, unit=self.host.service), str.splitlines, is_volatile=True)
-
     def state(self) -> MemberState:
-        report = read_fact(self._machine, self._report_fact("unit_state"))
+        report = unit.Report(self._read("unit_state"))
         detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
         status = int(report["ExecMainStatus"] or 0)  # an exit code or a signal, as `detail` says
         exit_texts = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
@@ -127,7 +108,7 @@ class SystemdSupervisor(ShellSupervisor):
         )
 
     def liveness_without_process(self) -> Liveness:
-        report = read_fact(self._machine, self._report_fact("unit_state"))
+        report = unit.Report(self._read("unit_state"))
         if report["SubState"].startswith("auto-restart"):
             return Liveness.CRASH_LOOP
         has_job = report["Job"] not in ("", "0")  # a start may be queued behind other units
@@ -138,10 +119,10 @@ class SystemdSupervisor(ShellSupervisor):
         return Liveness.UNKNOWN
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
-        return read_fact(self._machine, self._log_fact(lines))
+        return self._read("unit_log", lines).splitlines()
 
     def memory_limit(self) -> SettingPlace | None:
-        found = re.fullmatch(r"(\d+) (/.*)\n\s*(\w+)\s*=\s*(\d\S*)", self._run("unit_memory_limit"))
+        found = re.fullmatch(r"(\d+) (/.*)\n\s*(\w+)\s*=\s*(\d\S*)", self._read("unit_memory_limit"))
         if found is None:
             return None
         line, path, directive, value = found.groups()
@@ -149,13 +130,13 @@ class SystemdSupervisor(ShellSupervisor):
 
     def restart_record(self) -> RestartRecord | None:
         """systemd counts restarts from version 235 on."""
-        report = read_fact(self._machine, self._report_fact("unit_restarts"))
+        report = unit.Report(self._read("unit_restarts"))
         count = int(report["NRestarts"] or 0)
         if report["SubState"] == "start":
             return RestartRecord(count=count, is_start_pending=True)
         if count < RESTARTS_MIN:
             return None
-        lines = self._run("unit_events", RESTART_WINDOW_S, LIFE_EVENTS).splitlines()
+        lines = self._read("unit_events", RESTART_WINDOW_S, LIFE_EVENTS).splitlines()
         if report["Type"] != "notify":  # "Started" then does not mean that it has served
             lines = [line for line in lines if not line.startswith("Started ")]
         return RestartRecord(count=count, lines=lines)
@@ -176,7 +157,7 @@ class SystemdSupervisor(ShellSupervisor):
         return self.host.command_from_here(shlex.join(["systemctl", "stop", self.host.service]))
 
     def enable_command(self) -> str:
-        return self._typed("systemctl", "enable") if self._run("unit_enablement") == "disabled" else ""
+        return self._typed("systemctl", "enable") if self._read("unit_enablement") == "disabled" else ""
 
     def dependents_command(self, names: Sequence[str]) -> str:
         return self.host.command_from_here(shlex.join(["systemctl", "start", *names]))
@@ -196,7 +177,7 @@ class SystemdSupervisor(ShellSupervisor):
             self.reload_units()
 
     def stopped_dependents(self) -> list[str]:
-        return self._run("inactive_units", *self.host.dependents).split() if self.host.dependents else []
+        return self._read("inactive_units", *self.host.dependents).split() if self.host.dependents else []
 
     def reload_units(self) -> None:
         self._run("reload_units")
@@ -217,6 +198,10 @@ class SystemdSupervisor(ShellSupervisor):
         finally:
             with suppress(HostUnreachable):  # the file ends with the next boot
                 self._run("restore_start_timeout", path)
+
+    def _read(self, function: str, *arguments: object) -> str:
+        """Like `_run`, for a function that only reads the unit's present state."""
+        return self._machine.read(CONTROL.call(function, *arguments, unit=self.host.service), is_live=True)
 
     def _run(self, function: str, *arguments: object) -> str:
         """Call a shell function of `CONTROL` on the host for the member's unit, and return its output."""

@@ -13,10 +13,8 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.interface import Denial, StartFault
-from balsad.balsadm.hosts.survey_cache import read_fact
-from balsad.balsadm.hosts.transport.fact import Fact
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.hosts.transport.probe import Probe, probe_fact
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
 
 _Test = tuple[str, Sequence[str]]
@@ -36,7 +34,6 @@ _DENIAL: Final = re.compile(r"(?m)^(directory|owner|mode) (/.*)$")
 
 def require_startable(host: MemberHost) -> None:
     """Test the unit's directives on its host. Raises Problem with those that would prevent a start."""
-    machine = machine_of(host)
     report, files = _read_unit(host)
     if report["LoadState"] != "loaded":
         return
@@ -44,7 +41,7 @@ def require_startable(host: MemberHost) -> None:
         raise Problem("unit-transient", code=REFUSED, member=host.name, host=host.place, service=host.service)
     tests = [*_unit_tests(report), *_path_tests(report, host), *_condition_tests(files, host)]
     calls = tuple(Script().call("require", index, *test) for index, (_, test) in enumerate(tests))
-    probe = read_fact(machine, probe_fact(machine, _SCRIPT.text, *calls))
+    probe = Probe(machine_of(host)).ask(_SCRIPT.call(":"), *calls)
     if failed := [tests[int(index)][0] for index in probe.sections["failed"]]:
         facts = {"member": host.name, "host": host.place, "service": host.service, "directives": ", ".join(failed)}
         raise Problem("unit-cannot-start", code=REFUSED, **facts)
@@ -52,12 +49,8 @@ def require_startable(host: MemberHost) -> None:
 
 def _read_unit(host: MemberHost) -> tuple[unit.Report, str]:
     """All properties of the member's unit, and the text of its files."""
-    probe = read_fact(machine_of(host), unit_fact(host))
+    probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_unit", host.service))
     return unit.Report(probe.text("report")), probe.text("files")
-
-
-def unit_fact(host: MemberHost) -> Fact[Probe]:
-    return probe_fact(machine_of(host), _SCRIPT.call("probe_unit", host.service))
 
 
 def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None:
@@ -79,7 +72,7 @@ def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None
                 call = ("program_fault", ended["path"])
             else:
                 continue
-            cause, _, path = machine_of(host).run(_SCRIPT.call(*call)).partition(" ")
+            cause, _, path = machine_of(host).read(_SCRIPT.call(*call)).partition(" ")
             return StartFault(cause=cause, path=path, source=host.service, key=key)
     return None
 
@@ -93,7 +86,7 @@ def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denia
     if not report["User"] or has_other_view or is_privileged:
         return {}
     identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
-    denials = read_fact(machine_of(host), Fact(_SCRIPT.call("denied_paths", *paths, **identity), _DENIAL.findall))
+    denials = _DENIAL.findall(machine_of(host).read(_SCRIPT.call("denied_paths", *paths, **identity)))
     return {path: Denial(kind) for kind, path in denials}
 
 

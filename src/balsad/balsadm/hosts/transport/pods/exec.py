@@ -28,6 +28,8 @@ class PodUnreachable(HostUnreachable):
 
 class PodTransport(Transport):
     can_read_keys = False
+    keeps_answers = False
+    """Kubernetes may start the member at any time, and a call can start a helper pod that mounts its volume."""
 
     @staticmethod
     def reaches(address: str) -> bool:
@@ -45,10 +47,12 @@ class PodTransport(Transport):
         statefulset, name = locate_pod(self.address)
         return helpers_for(statefulset).shells(name, with_data=self.needs_data).call(request)
 
-    def failure(self, completed: Completed) -> Problem:
+    def failure(self, completed: Completed, *, as_root: bool) -> Problem:
         if completed.code > _SIGNALED:  # the helper is being ended, which says nothing about the member's data
-            return PodUnreachable(self.place, self.member, describe_failure(*completed))
-        return super().failure(completed)
+            return PodUnreachable(
+                self.place, self.member, describe_failure(completed.code, completed.output, completed.errors)
+            )
+        return super().failure(completed, as_root=as_root)
 
     def interruption(self, interrupted: Interrupted) -> Problem:
         return PodUnreachable(self.place, self.member, describe_failure(interrupted.code, "", interrupted.errors))
@@ -65,7 +69,7 @@ def run_in_member(address: str, member: str, script: str) -> None:
         except Interrupted as interrupted:
             raise transport.interruption(interrupted) from None
     if completed.code:
-        raise transport.failure(completed)
+        raise transport.failure(completed, as_root=False)
 
 
 def locate_pod(ssh: str) -> tuple[StatefulSet, str]:

@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2154
-# The functions with which a probe prints its sections. The caller sets $boundary.
+# The functions with which a probe prints its sections. The caller sets $nonce, which begins each heading.
 
-begin_probe() { exec 2> /dev/null; echo begin; }
-section() { printf '\n%s %s %s\n' "$boundary" "$1" "${2:-}"; }
+begin_probe() { exec 2> /dev/null; echo "$nonce"; }
+section() { printf '\n%s %s %s\n' "$nonce" "$1" "${2:-}"; }
 is_denied() {
     nearest=$1
     while [ ! -e "$nearest" ]; do
