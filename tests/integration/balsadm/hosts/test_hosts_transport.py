@@ -119,8 +119,9 @@ def test_arguments_arrive_unchanged():
 
 def test_a_shell_that_stays_open_keeps_no_state_and_is_replaced_when_it_breaks():
     with closing(ConnectionPool(lambda: Connection(["sh"]))) as pool:
-        code, pid, errors = pool.call(Request("cat; name=set; cd /; echo $$; echo why >&2; exit 7", 120))
-        assert (code, errors) == (7, "why")
+        done = pool.call(Request("cat; name=set; cd /; echo $$; echo why >&2; exit 7", 120))
+        pid = done.output
+        assert (done.code, done.errors) == (7, "why")
         assert pool.call(Request('echo "$$$name$PWD"', 120)).output == pid + os.getcwd()
         with pytest.raises(Interrupted):
             pool.call(Request("kill -9 $$", 120))
