@@ -84,7 +84,7 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
             await reach(single, timeout_s)
         except RequestError as error:
             cause = error.__cause__
-            probe = replace(probe, contact=await _contact(client.loop, cause, endpoint, member))
+            probe = replace(probe, contact=await classify_failure(client.loop, cause, endpoint, member))
             is_broken = isinstance(cause, ConnectionResetError)
             return Probed(probe, endpoint, error=why_unreachable(cause or error), is_broken=is_broken)
         # The read comes first: it may wait for an election, and the status then names the new leader.
@@ -215,7 +215,7 @@ def _is_tls_error(cause: BaseException | None) -> bool:
     return bool(getattr(cause, "library", None))  # an ssl.SSLError, without importing ssl
 
 
-async def _contact(loop: Loop, cause: BaseException | None, endpoint: str, member: Member) -> Contact:
+async def classify_failure(loop: Loop, cause: BaseException | None, endpoint: str, member: Member) -> Contact:
     """Classify a failed connection. `cause` is None if it timed out."""
     if _is_tls_error(cause):
         return Contact.TLS_ERROR

@@ -53,6 +53,15 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
     """The servers that run on a host or are installed there, also those of other members. Raises Problem."""
     if (survey := supervisor_of(host).own_survey()) is not None:
         return survey
+    reading, key = machine_of(host).reading, (host.service, with_containers, proc)
+    surveys = {} if reading is None else reading.surveys
+    if key not in surveys:
+        surveys[key] = _probe_host(host, with_containers, proc)
+    return surveys[key]
+
+
+def _probe_host(host: MemberHost, with_containers: bool, proc: str) -> HostSurvey:
+    """Put all questions to the host in one call, and build its survey from the answers. Raises Problem."""
     questions = (kind.questions(host) for kind in reversed(SUPERVISORS))
     probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_host"), process_questions(proc), *questions)
     sudo_user = probe.text("sudo") if host.ssh else ""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
@@ -19,11 +18,11 @@ from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.inspection import find_host, inspect_installation, reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.processes import process_questions
 from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
+from tests.kit.hosts.counting import count_inspections
 from tests.kit.hosts.described import described_hosts
 from tests.kit.programs.fake_etcd import running
 
@@ -92,8 +91,7 @@ def test_a_process_with_an_unusable_config_file_has_unknown_settings(tmp_path: P
 
 @pytest.mark.long
 def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    surveyed = Mock(wraps=process_questions)
-    monkeypatch.setattr("balsad.balsadm.hosts.detection.process_questions", surveyed)
+    surveyed = count_inspections(monkeypatch)
     settings = {"data-dir": "/nonexistent/data", "start": "true", "stop": "true", "ssh": ""}
 
     @reading_hosts()
@@ -104,7 +102,7 @@ def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pyte
     plan()
     plan()
 
-    assert surveyed.call_count == 2
+    assert len(surveyed) == 2
 
 
 def test_a_plan_reuses_its_readings_and_the_next_plan_sees_a_change(tmp_path: Path) -> None:

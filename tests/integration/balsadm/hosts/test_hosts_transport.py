@@ -125,7 +125,7 @@ def test_a_shell_that_stays_open_keeps_no_state_and_is_replaced_when_it_breaks()
         assert pool.call(Request('echo "$$$name$PWD"', 120)).output == pid + os.getcwd()
         with pytest.raises(Interrupted):
             pool.call(Request("kill -9 $$", 120))
-        assert pool.call(Request("cat", 120, send=[b"again"])) == (0, "again", "")
+        assert pool.call(Request("cat", 120, send=[b"again"])) == (0, b"again", "")
 
 
 def test_a_block_that_reuses_shells_logs_in_once_and_ends_its_shell(login, tmp_path):

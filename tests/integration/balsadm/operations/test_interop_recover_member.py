@@ -27,6 +27,7 @@ from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
+from tests.kit.hosts.counting import count_inspections
 from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Host, Hosts, operated
 from tests.kit.waiting import wait_until
 
@@ -61,15 +62,15 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
 def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All members are on this host. Each inspection of a host asks for its processes.
+    """All members are on this host.
 
     `recover` repeats a survey that finds a member slow, so the inspections are counted per survey.
     """
     surveys = Mock(wraps=recovery.examine)
-    inspections, counts, confirm = Mock(wraps=detection.process_questions), [], Context.confirm
+    counts, confirm = [], Context.confirm
 
     def count_and_confirm(context: Context, steps: list[str]) -> None:
-        counts.append(inspections.call_count - surveys.call_count)
+        counts.append(len(inspections) - surveys.call_count)
         confirm(context, steps)
 
     with operated(tmp_path, "3.6", monkeypatch) as cluster:
@@ -77,7 +78,7 @@ def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
         lost = next(host for host in cluster.hosts if host is not leader)
         lost.kill()
         shutil.rmtree(lost.data_dir / "member")
-        monkeypatch.setattr(detection, "process_questions", inspections)
+        inspections = count_inspections(monkeypatch)
         monkeypatch.setattr(recovery, "examine", surveys)
         monkeypatch.setattr(Context, "confirm", count_and_confirm)
 
@@ -86,7 +87,7 @@ def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
     assert done.code == 0, done.out
     (step,) = done.json["result"]["steps"]
     assert RecoverMember.of_result(step["action"]) == RecoverMember(lost.name)
-    assert (counts, inspections.call_count - surveys.call_count) == ([0], 1)  # the one under the lock
+    assert (counts, len(inspections) - surveys.call_count) == ([0], 1)  # the one under the lock
 
 
 @pytest.mark.long

@@ -147,14 +147,14 @@ class Machine:
         """Its part of the enclosing `reading_hosts`; None outside one, and for a pod."""
         if (readings := READINGS.get()) is None or not self._transport.keeps_answers:
             return None
-        return readings.by_host.setdefault((self.ssh, self.as_root), HostReading(self._ask))
+        return readings.by_host.setdefault((self.ssh, self.as_root), HostReading(self.ask))
 
     def _answer(self, fact: Fact) -> Completed:
         reading, unanswered = self.reading, UNANSWERED.get()
         if reading is None:
-            (answer,) = self._ask([fact])
+            (answer,) = self.ask([fact])
         elif unanswered is None:
-            answer = reading.read(fact, self._ask)
+            answer = reading.read(fact, self.ask)
         elif fact in reading.answers:
             answer = reading.answers[fact]
         else:
@@ -162,7 +162,8 @@ class Machine:
             raise Unanswered
         return self._require_success(answer)
 
-    def _ask(self, facts: Sequence[Fact]) -> list[Completed]:
+    def ask(self, facts: Sequence[Fact]) -> list[Completed]:
+        """Ask these facts in one call, whatever a reading has, and return their outcomes."""
         script, split = join_facts(facts)
         answers = split(self._exchange(Request(script, max(fact.timeout_s for fact in facts))))
         if self._transport.awaits_password and (reading := self.reading) is not None:

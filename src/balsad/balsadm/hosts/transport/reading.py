@@ -28,6 +28,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.model.servers import HostSurvey
 from balsad.balsadm.hosts.transport.connection import FRAME, Completed
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.script import Command
@@ -56,6 +57,8 @@ class HostReading:
     answers: dict[Fact, Completed] = field(default_factory=dict)
     used: dict[Fact, None] = field(default_factory=dict)
     """The facts that have been read, in their order."""
+    surveys: dict[tuple[str, bool, str], HostSurvey] = field(default_factory=dict)
+    """What `detection.survey_host` has made of the answers, by its arguments. Any user's process can make that slow."""
     failure: Problem | None = None
     """Why the last round has failed. The next reader gets it, and need not wait for the host again."""
     lacks_root: bool = False

@@ -240,7 +240,7 @@ def _require_other_evidence(
         raise problem.suggest(balsadm("doctor"))
 
 
-def _connects_from_here(url: str) -> bool:
+def accepts_connections(url: str) -> bool:
     parts = urlsplit(url)
     with suppress(OSError), routes.connect(parts.hostname or "", parts.port or 0, PATIENT_CONNECT_S):
         return True

@@ -39,6 +39,7 @@ from balsad.balsadm.hosts.last_segment import fetch_segments_since, read_segment
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rounds import Reader, in_one_round
 from balsad.balsadm.hosts.stored_copies import fetch_log
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -147,6 +148,8 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
         _require_permission(host)
     is_empty = not position.has_data and not position.db_reason and not position.has_log
     if (is_intact and fingerprint) or (is_empty and not fingerprint):
+        if not _position_cache:
+            ATTENDANCE.at_end(_position_cache.clear)
         _position_cache[key] = position
     return position
 
