@@ -91,7 +91,7 @@ def _with_machine(facts: Facts, root: str) -> Facts:
     with suppress(SshMissing):  # balsad's container image has no shell, and no member to find
         installed = find_installed(proc=os.path.join(root, "proc"), with_containers=False)
     # A static pod counts even while it is down: its manifest has its flags.
-    servers = (member.server for member in installed if member.is_running or member.server.manifest)
+    servers = (member for member in installed if member.is_running or member.manifest)
     local_member = next(
         (server for server in servers if client_addresses & {address(url) for url in server.endpoints}), None
     )
@@ -100,12 +100,12 @@ def _with_machine(facts: Facts, root: str) -> Facts:
     # A member of this cluster that lacks its port is reported by another check.
     peer_urls = {url for member in facts.members for url in member.peer_urls}
     conflicts = [
-        candidate for candidate in port_conflicts(installed) if peer_urls.isdisjoint(candidate.member.server.peer_urls)
+        candidate for candidate in port_conflicts(installed) if peer_urls.isdisjoint(candidate.member.peer_urls)
     ]
 
     flags, data_dir = ({}, "") if local_member is None else (local_member.flags, local_member.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))
     machine = inspect_machine(root, flags, data_dir, facts.backup_target)
-    port_findings = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is local_member)
+    port_findings = tuple(conflict.finding for conflict in conflicts if conflict.holder is local_member)
     return replace(facts, machine=replace(machine, port_findings=port_findings))

@@ -6,7 +6,6 @@ etcd 3.4 has the gateway on by default if it is started with flags, but off if i
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
 from http import HTTPStatus
@@ -18,17 +17,16 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.doctor.http_probes import map_concurrently
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 
 _SETTING: Final = "enable-grpc-gateway"
 
 
-def with_gateway_findings(facts: Facts, visits: Mapping[str, Visit], connection: Connection) -> Facts:
+def with_gateway_findings(facts: Facts, connection: Connection) -> Facts:
     """Send a request to the gateway of each member whose configuration file lacks the setting, and report a 404."""
     config_paths = {}
     for member in facts.responding:
-        server = visits[member.name].installation.server if member.name in visits else None
+        server = member.server
         if server is None or server.settings is None or "listen-client-http-urls" in server.flags:
             continue
         if server.settings.config_path and _SETTING not in server.flags:

@@ -10,8 +10,7 @@ Both follow the same steps. `scope.py` decides how much each step reads.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
@@ -30,9 +29,6 @@ from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts
 
-if TYPE_CHECKING:
-    from balsad.balsadm.survey.host_visits.examiner import Visit
-
 
 @dataclass(frozen=True, slots=True)
 class Examination:
@@ -42,7 +38,6 @@ class Examination:
     """Root causes, errors first."""
     failure: Problem | None = None
     """Why no endpoint supplied the member list. `members` then come from the hosts or from the record."""
-    visits: Mapping[str, Visit] = field(default_factory=dict)
 
 
 def examine(
@@ -76,27 +71,27 @@ def examine(
     if facts.divergent and facts.are_copies_read:  # only the hashes from `gather` show divergent members
         from balsad.balsadm.survey.copies.comparison import with_divergent_members
 
-        facts = with_divergent_members(sources, facts, survey.visits)
+        facts = with_divergent_members(sources, facts)
     if CERTIFICATES in wanted and depth.is_thorough:
         from balsad.balsadm.doctor.hosts import with_stored_certificates
 
-        facts = with_stored_certificates(facts, survey.visits)
+        facts = with_stored_certificates(facts)
     if inspects_hosts and HOSTS in wanted:
         from balsad.balsadm.doctor.gateway import with_gateway_findings
         from balsad.balsadm.doctor.hosts import with_host_findings
         from balsad.balsadm.doctor.installed_settings import with_setting_findings
 
-        facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
-        facts = with_gateway_findings(facts, survey.visits, sources.session.connection)
-        facts = with_setting_findings(facts, survey.visits)
+        facts = with_host_findings(facts, sources.output, is_requested=bool(ids))
+        facts = with_gateway_findings(facts, sources.session.connection)
+        facts = with_setting_findings(facts)
         if facts.has_users:
             from balsad.balsadm.doctor.peer_port import with_peer_port_finding
 
-            facts = with_peer_port_finding(facts, survey.visits, sources.session.connection)
+            facts = with_peer_port_finding(facts, sources.session.connection)
 
     findings = diagnose(facts, ids)
     facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))
-    return Examination(facts, survey.members, findings, survey.failure, survey.visits)
+    return Examination(facts, survey.members, findings, survey.failure)
 
 
 def summarize(sources: SurveyInputs, *, is_thorough: bool = False) -> Examination:

@@ -15,7 +15,7 @@ configures the host. Only then is a failed login a finding.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
@@ -35,19 +35,18 @@ from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, MemberFacts, Unread
 from balsad.balsadm.survey.readings.host import HostAccess
 
 
-def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Reporter, *, is_requested: bool) -> Facts:
+def with_host_findings(facts: Facts, output: Reporter, *, is_requested: bool) -> Facts:
     """Add what would block a repair on each host. `is_requested` says that the operator has named this check."""
 
     def check(member: MemberFacts) -> list[Finding | Unread]:
         expects_repairs = is_requested or member.name in facts.host_names
-        return _HostCheck(facts, member, visits[member.name].installation, output, expects_repairs).run()
+        return _HostCheck(facts, member, facts.installations[member.name], output, expects_repairs).run()
 
-    visited = [member for member in facts.members if member.client_urls and member.name in visits]
+    visited = [member for member in facts.members if member.client_urls and member.installation is not None]
     with without_prompts(), output.muted():
         results = list(chain.from_iterable(on_all(visited, check)))
     findings = [result for result in results if isinstance(result, Finding)]
@@ -56,7 +55,7 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Report
     # A host with a finding is not also listed as unread.
     blocked = {("hosts", finding.about) for finding in findings}
     unread = [entry for entry in dict.fromkeys(unread) if (entry.source, entry.about) not in blocked]
-    return replace(facts, host_findings=(*findings, *ignored_flags(visits)), unread=tuple(unread))
+    return replace(facts, host_findings=(*findings, *ignored_flags(facts)), unread=tuple(unread))
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +110,7 @@ class _HostCheck:
         return Unread(source="hosts", about=self.member.name, reason=reason)
 
 
-def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+def with_stored_certificates(facts: Facts) -> Facts:
     """Add the expired certificates of stopped members. These present none, so their files are read."""
     stopped = [
         candidate
@@ -119,7 +118,7 @@ def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts
         if candidate.host.access is HostAccess.EXAMINED and not candidate.host.is_running
     ]
     with without_prompts():
-        expiry_times = on_all(stopped, lambda member: expired_at(visits[member.name].installation))
+        expiry_times = on_all(stopped, lambda member: expired_at(facts.installations[member.name]))
     expired = []
     for member, expiry in zip(stopped, expiry_times, strict=True):
         if expiry is not None:
@@ -127,13 +126,13 @@ def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts
     return replace(facts, certificates=(*facts.certificates, *expired))
 
 
-def ignored_flags(visits: Mapping[str, Visit]) -> Iterator[Finding]:
+def ignored_flags(facts: Facts) -> Iterator[Finding]:
     """Report the flags that etcd ignores because it has a configuration file."""
-    for name, visit in visits.items():
-        server = visit.installation.server
+    for member in facts.members:
+        server = member.server
         if server is not None and server.settings is not None and (flags := server.settings.ignored):
             fields = {"flags": ", ".join(flags), "path": server.settings.config_path}
-            yield Finding(id="flags-ignored", about=name, severity="info", remedy="", facts=fields)
+            yield Finding(id="flags-ignored", about=member.name, severity="info", remedy="", facts=fields)
 
 
 def _is_experiment(installation: Installation) -> bool:

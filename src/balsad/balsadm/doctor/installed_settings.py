@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -20,17 +20,12 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts, is_loopback
 
 
-def with_setting_findings(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+def with_setting_findings(facts: Facts) -> Facts:
     """Only serving members are compared: any other has a finding of its own."""
-    serving = [
-        visits[member.name].installation
-        for member in facts.members
-        if member.health.is_serving and member.name in visits
-    ]
+    serving = [member.installation for member in facts.members if member.health.is_serving and member.installation]
     members = [member for member in serving if member.problem is None and not member.installer.owns_files]
 
     def examine_host(member: Installation) -> list[Finding]:

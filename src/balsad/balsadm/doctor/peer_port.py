@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
@@ -13,13 +12,12 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.inventory import Trust, take_inventory
 from balsad.balsadm.operations.certs.peer_port import accepts_any_peer, find_open_peer_port
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts
 
 
-def with_peer_port_finding(facts: Facts, visits: Mapping[str, Visit], connection: Connection) -> Facts:
+def with_peer_port_finding(facts: Facts, connection: Connection) -> Facts:
     """Read the members' CA files if authentication is enabled, and a member accepts peers of any name."""
-    members = [visit.installation for visit in visits.values()]
+    members = list(facts.installations.values())
     if not facts.has_users or not any(map(accepts_any_peer, members)):
         return facts
     with without_prompts():

@@ -49,7 +49,7 @@ def with_sample(sources: SurveyInputs, survey: ClusterSurvey, *, uses_ssh: bool,
         sources.output.text,
         uses_ssh=uses_ssh and (has_access or session.connection.cluster is not None),
         probes=TAIL_PROBES,
-        installations={name: visit.installation for name, visit in survey.visits.items()},
+        installations=facts.installations,
     )
     try:
         session.call(sampler.start(members))

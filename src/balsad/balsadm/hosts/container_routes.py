@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.containers import own_addresses, shares_namespace
-from balsad.balsadm.hosts.local_clusters import InstalledMember, find_installed, listen_addresses
+from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.servers import EtcdServer
 
@@ -30,10 +30,10 @@ _RESCAN_S: Final = 0.5
 class ContainerRoutes:
     """The routes to one cluster's members, as `routes.Containers`. It may be used from several threads."""
 
-    def __init__(self, members: Sequence[InstalledMember]) -> None:
-        self._containers = {place: member.server.container for member in members for place in _places(member.server)}
+    def __init__(self, members: Sequence[EtcdServer]) -> None:
+        self._containers = {place: member.container for member in members for place in _places(member)}
         """The container's name for each host and port of a member; empty if no runtime lists its process."""
-        self._processes = {member.server.container: member.server for member in members if member.server.pid}
+        self._processes = {member.container: member for member in members if member.pid}
         """The running etcd process in each container, by the container's name."""
         self._scanned_at = time.monotonic()
         self._mutex = threading.Lock()
@@ -74,33 +74,31 @@ class ContainerRoutes:
                 return process
             if container and time.monotonic() - self._scanned_at > _RESCAN_S:
                 with suppress(Problem):
-                    running = (member.server for member in find_installed() if member.server.pid)
+                    running = (member for member in find_installed() if member.pid)
                     self._processes = {server.container: server for server in running if server.container}
                 self._scanned_at = time.monotonic()
                 return self._processes.get(container)
             return None
 
 
-def is_isolated(member: InstalledMember) -> bool:
+def is_isolated(server: EtcdServer) -> bool:
     """Whether a running member has its own network namespace. A stopped one is assumed to if it is in a container."""
-    server = member.server
     return not shares_namespace(server.pid, "net") if server.pid else bool(server.container)
 
 
-def listens_only_inside(member: InstalledMember) -> bool:
+def listens_only_inside(member: EtcdServer) -> bool:
     """Whether a running member accepts clients only at the loopback address of its own network."""
-    urls = member.server.flags.get("listen-client-urls", "http://localhost:2379").split(",")
+    urls = member.flags.get("listen-client-urls", "http://localhost:2379").split(",")
     is_inside = all(is_loopback(host) and host not in ("0.0.0.0", "::") for host in map(hostname_of, urls))
-    return is_inside and bool(member.server.pid) and is_isolated(member)
+    return is_inside and bool(member.pid) and is_isolated(member)
 
 
-def endpoints_from_here(member: InstalledMember) -> list[str]:
+def endpoints_from_here(server: EtcdServer) -> list[str]:
     """Return a member's client URLs as this machine can use them.
 
     In an http URL, a container's loopback address is replaced by the container's name or address. An https URL stays as
     it is, because the certificate is verified against its host.
     """
-    server = member.server
     addresses = own_addresses(server.pid)
     if not addresses:
         return list(server.endpoints)

@@ -27,67 +27,38 @@ DEFAULT_LISTEN_URLS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class InstalledMember:
-    """One member on a host, merged from its process and its stored settings."""
-
-    server: EtcdServer
-    """Its process if the settings of that can be read, and otherwise what its supervisor would start."""
-    is_running: bool
-
-    @property
-    def source(self) -> str:
-        """What runs it, for messages."""
-        server = self.server
-        return server.unit or server.manifest or (server.container and f"container {server.container}") or server.source
-
-    @property
-    def is_configured(self) -> bool:
-        """Whether any of its URLs is set. A package's default unit has none."""
-        return any(name.endswith("-urls") for name in self.server.flags)
-
-    @property
-    def is_in_container(self) -> bool:
-        """Whether it is in a container, even if only its process shows that. A static pod does not count."""
-        return bool(self.server.container or (self.server.container_id and not self.server.manifest))
-
-    @property
-    def initial_peers(self) -> list[tuple[str, str]]:
-        return self.server.initial_peers
-
-
-@dataclass(frozen=True, slots=True)
 class PortConflict:
     """A member that cannot start, because another server on its host listens at one of its addresses."""
 
-    member: InstalledMember
-    holder: InstalledMember
+    member: EtcdServer
+    holder: EtcdServer
     address: str
 
     @property
     def finding(self) -> Finding:
-        unit, port = self.holder.server.unit, self.address.rpartition(":")[2]
+        unit, port = self.holder.unit, self.address.rpartition(":")[2]
         words = ("systemctl", "disable", "--now", unit) if unit else ("ss", "-ltnp", "sport", "=", port)
-        facts = {"source": self.member.source, "address": self.address, "holder": self.holder.source}
-        return Finding(id="port-taken", about=self.member.server.name, remedy=command_line(*words), facts=facts)
+        facts = {"source": self.member.runner, "address": self.address, "holder": self.holder.runner}
+        return Finding(id="port-taken", about=self.member.name, remedy=command_line(*words), facts=facts)
 
 
 def find_installed(
     host: MemberHost | None = None, *, proc: str = "/proc", with_containers: bool = True
-) -> list[InstalledMember]:
+) -> list[EtcdServer]:
     """The members on a host, by default this machine; running ones first. Raises Problem."""
     host = host or MemberHost(name="-")
     servers = survey_host(host, proc=proc).servers
     members = installed_members(servers)
     # Asking the container runtimes is slow. It is needed only for a process in a container, or if nothing was found.
-    is_explained = any(member.is_configured and member.server.data_dir for member in members)
+    is_explained = any(member.is_configured and member.data_dir for member in members)
     has_container = any(server.container_id and not server.manifest for server in servers)
     if with_containers and (has_container or not is_explained):
         members = installed_members(survey_host(host, with_containers=True, proc=proc).servers)
     if host.ssh or proc != "/proc":
         return members
     # /proc also shows the processes of pods and of system containers, which are machines of their own.
-    own = [member for member in members if not _is_guest(member.server)]
-    return own or [member for member in members if member.server.container_id]
+    own = [member for member in members if not _is_guest(member)]
+    return own or [member for member in members if member.container_id]
 
 
 def _is_guest(server: EtcdServer) -> bool:
@@ -97,7 +68,7 @@ def _is_guest(server: EtcdServer) -> bool:
     return not shares_namespace(server.pid, "net") and not shares_namespace(server.pid, "mnt")
 
 
-def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
+def installed_members(servers: Sequence[EtcdServer]) -> list[EtcdServer]:
     """Merge a host's processes and stored settings into one entry for each member, the running ones first.
 
     Servers with unparsable settings are returned only if there is no other member.
@@ -108,25 +79,24 @@ def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
     for process in processes:
         origin = next((server for server in stored if _describes(server, process)), None)
         # Another user's environment cannot be read, and an invalid config file gives no settings.
-        is_readable = bool(process.endpoints) and InstalledMember(process, is_running=True).is_configured
-        members.append(InstalledMember(process if is_readable or origin is None else origin, is_running=True))
+        is_readable = bool(process.endpoints) and process.is_configured
+        members.append(process if is_readable or origin is None else replace(origin, has_process=True))
 
     units_of_containers = {server.unit for server in stored if server.container and server.unit}
     for server in stored:
-        member = InstalledMember(server, is_running=False)
         only_runs_container = not server.container and server.unit in units_of_containers
-        is_unused = not member.is_configured and (server.is_stopped or not server.unit)
+        is_unused = not server.is_configured and (server.is_stopped or not server.unit)
         is_running = any(_describes(server, process) for process in processes)
         if not (only_runs_container or is_unused or is_running):
-            members.append(member)
+            members.append(server)
 
     unparsable = (
         replace(server, endpoints=(DEFAULT_LISTEN_URLS["listen-client-urls"],))
         for server in servers
         if server.obstacle is not None and not server.endpoints
     )
-    members = [member for member in members if member.server.endpoints]
-    return members or [InstalledMember(server, is_running=False) for server in unparsable]
+    members = [member for member in members if member.endpoints]
+    return members or list(unparsable)
 
 
 def _describes(stored: EtcdServer, process: EtcdServer) -> bool:
@@ -135,9 +105,9 @@ def _describes(stored: EtcdServer, process: EtcdServer) -> bool:
     return stored.is_origin_of(process) or has_same_data
 
 
-def group_by_cluster(members: Sequence[InstalledMember]) -> list[list[InstalledMember]]:
+def group_by_cluster(members: Sequence[EtcdServer]) -> list[list[EtcdServer]]:
     """Partition the members into clusters. A member that is a peer of several groups joins them into one."""
-    clusters: list[list[InstalledMember]] = []
+    clusters: list[list[EtcdServer]] = []
     for member in members:
         related = [cluster for cluster in clusters if any(_are_peers(member, other) for other in cluster)]
         clusters = [cluster for cluster in clusters if cluster not in related]
@@ -145,17 +115,17 @@ def group_by_cluster(members: Sequence[InstalledMember]) -> list[list[InstalledM
     return clusters
 
 
-def _are_peers(first: InstalledMember, second: InstalledMember) -> bool:
-    def lists(member: InstalledMember, other: InstalledMember) -> bool:
-        return any(url in other.server.peer_urls for _, url in member.initial_peers)
+def _are_peers(first: EtcdServer, second: EtcdServer) -> bool:
+    def lists(member: EtcdServer, other: EtcdServer) -> bool:
+        return any(url in other.peer_urls for _, url in member.initial_peers)
 
     # Two servers with one peer URL cannot both be members. An unused unit may repeat the settings of the real one.
-    if first.server.name == second.server.name:
-        return bool(first.server.peer_urls) and first.server.peer_urls == second.server.peer_urls
+    if first.name == second.name:
+        return bool(first.peer_urls) and first.peer_urls == second.peer_urls
     return lists(first, second) or lists(second, first)
 
 
-def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]:
+def port_conflicts(members: Sequence[EtcdServer]) -> Iterator[PortConflict]:
     """Find the stopped members whose port a running non-peer holds.
 
     A container may have its own network, and is skipped.
@@ -163,7 +133,7 @@ def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]
     on_host = [member for member in members if not member.is_in_container]
     for member in (member for member in on_host if not member.is_running):
         for holder in (other for other in on_host if other.is_running and not _are_peers(member, other)):
-            if address := _shared_address(member.server, holder.server):
+            if address := _shared_address(member, holder):
                 yield PortConflict(member, holder, address)
                 break
 

@@ -32,7 +32,6 @@ from balsad.balsadm.hosts.client_files import borrow_files, client_files
 from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.local_clusters import (
-    InstalledMember,
     find_installed,
     group_by_cluster,
     loopback_endpoints,
@@ -80,69 +79,69 @@ def route_to_containers(endpoints: Sequence[str]) -> None:
     """If one of these endpoints names a container of this machine, its whole cluster is reached here."""
     hosts = {host for host in map(hostname_of, endpoints) if not is_loopback(host)}
     with suppress(Problem):
-        for cluster in group_by_cluster([member for member in find_installed() if member.server.container]):
+        for cluster in group_by_cluster([member for member in find_installed() if member.container]):
             if hosts & (containers := ContainerRoutes(cluster)).hosts:
                 routes.select_containers(containers)
 
 
-def _has_default_port(member: InstalledMember) -> bool:
-    return any(url.endswith(":2379") for url in member.server.endpoints)
+def _has_default_port(member: EtcdServer) -> bool:
+    return any(url.endswith(":2379") for url in member.endpoints)
 
 
-def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Connection:
+def _connection_to(members: Sequence[EtcdServer], given: Connection) -> Connection:
     """The connection to one cluster's members on this machine. Their endpoints come first, then those of the peers."""
     first = members[0]
     if listens_only_inside(first):
-        refusal = Problem("container-loopback", code=REFUSED, member=first.server.name, source=first.source)
+        refusal = Problem("container-loopback", code=REFUSED, member=first.name, source=first.runner)
         return replace(given, detected=Detected(refusal=refusal))
     if isolated := [member for member in members if is_isolated(member)]:
         routes.select_containers(ContainerRoutes(isolated))
     own = [url for member in members for url in endpoints_from_here(member)] if first.is_configured else [LOCAL]
     if first.is_running and not isolated:
-        own += loopback_endpoints(first.server)
+        own += loopback_endpoints(first)
     # The peers come from the member list in the local database. Without a usable one, `initial-cluster` serves.
     initial = list(_initial_endpoints(first))
-    stored = _stored_members(first.server)
+    stored = _stored_members(first)
     peers = _first_client_urls(stored)
-    has_data = _has_data(first.server, stored)
+    has_data = _has_data(first, stored)
     if not first.is_running or (stored and not has_data):  # it may run on a list with which it can never join
         peers = peers or initial
     # A rebuild may have stopped this member, or still wait for others. Its settings may then name only itself, so the
     # peers in the rebuild's record on this host are added, unless the stored list has a single member.
-    records = read_local_records(first.server.data_dir)
+    records = read_local_records(first.data_dir)
     is_rebuilding = records.retirement is not None or bool(records.rebuild and records.rebuild.waiting)
     if is_rebuilding and records.rebuild is not None and len(stored) != 1:
-        others = [member for member in records.rebuild.members if member.name != first.server.name]
+        others = [member for member in records.rebuild.members if member.name != first.name]
         peers += _first_client_urls(others)
     endpoints = tuple(dict.fromkeys([*own, *_usable_from_here(peers, first, has_isolated=bool(isolated))]))
     detected = Detected(
-        member=first.server.name,
-        source=first.source,
-        peer_urls=first.server.peer_urls,
+        member=first.name,
+        source=first.runner,
+        peer_urls=first.peer_urls,
         has_data=has_data,
         is_running=first.is_running,
         stored_members=stored,
         may_have_waiting_member=is_rebuilding,
         # The next two are read only if the stored list names no other member.
-        load_balancer=_load_balancer(first.server) if len(stored) <= 1 else "",
-        stored_revision=_stored_revision(first.server) if len(stored) == 1 else None,
-        obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
+        load_balancer=_load_balancer(first) if len(stored) <= 1 else "",
+        stored_revision=_stored_revision(first) if len(stored) == 1 else None,
+        obstacle=None if first.is_configured or first.is_running else _start_obstacle(first),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
     connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=_local_members(members, stored))
-    return connection.with_files(client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+    return connection.with_files(client_files(first, machine_of(MemberHost(name=first.name))))
 
 
 def _first_client_urls(members: Sequence[KnownMember]) -> list[str]:
     return [url for member in members for url in member.client_urls[:1]]
 
 
-def _usable_from_here(peers: list[str], local: InstalledMember, *, has_isolated: bool) -> list[str]:
+def _usable_from_here(peers: list[str], local: EtcdServer, *, has_isolated: bool) -> list[str]:
     """Select the peers' client URLs that this machine can use; none if the local member's settings name no URL.
 
     Another member's loopback address is valid only if all members share this machine and none is an isolated container.
     """
-    is_one_machine = all(is_loopback(hostname_of(url)) for url in local.server.peer_urls)
+    is_one_machine = all(is_loopback(hostname_of(url)) for url in local.peer_urls)
     if not local.is_configured:
         return []
     if is_one_machine and not has_isolated:
@@ -150,12 +149,12 @@ def _usable_from_here(peers: list[str], local: InstalledMember, *, has_isolated:
     return [url for url in peers if not is_loopback(hostname_of(url))]
 
 
-def _local_members(members: Sequence[InstalledMember], stored: Sequence[KnownMember]) -> dict[str, str]:
+def _local_members(members: Sequence[EtcdServer], stored: Sequence[KnownMember]) -> dict[str, str]:
     """The members on this machine, by name, each with the empty ssh destination.
 
     Behind address translation, a peer URL does not show that its member is here.
     """
-    here = {member.server.name: "" for member in members if member.is_running}
+    here = {member.name: "" for member in members if member.is_running}
     if all(is_loopback(hostname_of(url)) for member in stored for url in member.peer_urls):
         here |= {member.name: "" for member in stored}  # a loopback address is the host on which it was read
     return here
@@ -208,11 +207,11 @@ def _stored_revision(server: EtcdServer) -> int | None:
     return read_stored_revision(server.data_dir)
 
 
-def _initial_endpoints(member: InstalledMember) -> Iterator[str]:
+def _initial_endpoints(member: EtcdServer) -> Iterator[str]:
     """Places to ask: the hosts of its `initial-cluster`, at its own client port. That setting has only peer URLs."""
-    own = urlsplit(member.server.endpoints[0])
+    own = urlsplit(member.endpoints[0])
     port = own.netloc.rpartition(":")[2]
-    hosts = {hostname_of(url) for url in member.server.peer_urls}
+    hosts = {hostname_of(url) for url in member.peer_urls}
     for _, url in member.initial_peers:
         if (host := hostname_of(url)) not in hosts and not is_loopback(host):
             url_host = f"[{host}]" if ":" in host else host
@@ -220,16 +219,16 @@ def _initial_endpoints(member: InstalledMember) -> Iterator[str]:
 
 
 def _several_clusters(
-    clusters: Sequence[Sequence[InstalledMember]], members: Sequence[InstalledMember], texts: Texts, command: str
+    clusters: Sequence[Sequence[EtcdServer]], members: Sequence[EtcdServer], texts: Texts, command: str
 ) -> Problem:
     """Return the refusal that lists this machine's clusters, each with the command that selects it."""
     lines, listed = [], []
     for first, *_ in clusters:
-        name, endpoints = first.server.name, ",".join(endpoints_from_here(first))
+        name, endpoints = first.name, ",".join(endpoints_from_here(first))
         state = "running" if first.is_running else "stopped"
         selecting = balsadm("" if command == "balsadm" else command, f"--endpoints={endpoints}")
-        lines.append(texts(f"detected.{state}", member=name, source=first.source, command=selecting))
-        listed.append({"member": name, "source": first.source, "endpoints": endpoints, "running": first.is_running})
+        lines.append(texts(f"detected.{state}", member=name, source=first.runner, command=selecting))
+        listed.append({"member": name, "source": first.runner, "endpoints": endpoints, "running": first.is_running})
     for finding in (conflict.finding for conflict in port_conflicts(members)):
         lines += [texts.finding(finding.id, finding.about, finding.facts), f"    {finding.remedy}"]
     return Problem("several-local-clusters", code=REFUSED, listing=join_messages("\n", lines), clusters=listed)
@@ -266,7 +265,7 @@ def _is_publicly_trusted(url: str) -> bool:
 
 def _files_of_member_at(url: str, host: MemberHost) -> dict[str, str]:
     """The TLS files with which a client reaches the member at `url`; empty if they are not found."""
-    servers = [member.server for member in find_installed(host)]
+    servers = find_installed(host)
     named = [server for server in servers if server.has_address([url]) or _listens_at(server, url)]
     # After a change of its host's address, a member's settings still have the old one.
     at_port = [server for server in servers if urlsplit(url).port in {urlsplit(own).port for own in server.endpoints}]
@@ -286,7 +285,7 @@ def with_local_tls(given: Connection) -> Connection | None:
         return None
     endpoints = tuple(url.replace("http://", "https://", 1).rstrip("/") for url in plain)
     with suppress(Problem):
-        for server in (member.server for member in find_installed()):
+        for server in find_installed():
             urls = {*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")}
             # A peer URL changes only once all members serve TLS.
             if not urls.isdisjoint(endpoints) and all(url.startswith("https://") for url in server.peer_urls):

@@ -191,8 +191,8 @@ class Recovery:
 
     def _reload_units(self, report: Examination) -> bool:
         """Have systemd read the edited units of failed members, which hide their settings. Returns whether it has."""
-        failed = {member.name for member in report.facts.members if not member.health.is_serving}
-        hosts = with_edited_units(visit.installation for name, visit in report.visits.items() if name in failed)
+        failed = [member for member in report.facts.members if not member.health.is_serving]
+        hosts = with_edited_units(member.installation for member in failed if member.installation)
         if not hosts or (action := ReloadUnits(tuple(host.name for host in hosts))) in self.attempted:
             return False
         self.attempted.add(action)
@@ -370,11 +370,11 @@ class Recovery:
 
     def _advise_on_clients(self, report: Examination) -> None:
         """Give the advice with which the interrupted rebuild would have ended. balsadm restarts Kubernetes itself."""
-        if all(visit.installation.installer is not Installer.KUBEADM for visit in report.visits.values()):
+        if all(member.installer is not Installer.KUBEADM for member in report.facts.installations.values()):
             self.output.show(Report(later_steps=[NextStep(Note("clients.after-rebuild", {}))]))
 
     def _restart_control_planes(self, report: Examination, action: RestartControlPlanes) -> None:
-        hosts = tuple(report.visits[name].installation.host for name in action.members)
+        hosts = tuple(report.facts.installations[name].host for name in action.members)
         control_planes = ControlPlanes(hosts=hosts, is_local_checked=True)
         plan = [self.context.text("step.restart-control-plane", members=", ".join(action.members))]
         self.context.confirm(plan)
@@ -402,7 +402,7 @@ class Recovery:
         plan = [self.context.text(text_id, copies=self._name_briefly(declined))]
         self.output.show(cost_of_giving_up(declined))
         self.context.confirm(plan)
-        settle_declined(self.context, report.facts, report.visits)
+        settle_declined(self.context, report.facts)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
             self.output.show(ways_to_merge([copy for copy in declined if copy.name not in self._earlier_states]))
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
@@ -477,11 +477,9 @@ class Recovery:
         """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a second
         cluster."""
         connection = self.session.connection
-        found = {
-            name: visit.installation.host.ssh
-            for name, visit in report.visits.items()
-            if visit.evidence.addresses_after_move or (name in self.answers.addresses and name not in self.answers.gone)
-        }
+        moved = {member.name for member in report.facts.members if member.host.addresses_after_move}
+        moved |= self.answers.addresses.keys() - self.answers.gone
+        found = {name: member.host.ssh for name, member in report.facts.installations.items() if name in moved}
         self.session.reconnect(replace(connection, ssh_by_member={**connection.ssh_by_member, **found}))
         self.session.add_endpoints([second_cluster.endpoint for second_cluster in report.facts.second_clusters])
 
@@ -502,10 +500,11 @@ class Recovery:
 
     def _start(self, report: Examination, situation: Situation) -> None:
         """After a confirmation, start the situation's stopped members, restart the hung ones, and wait for them."""
-        hosts = [report.visits[name].installation.host for name in situation.members]
+        hosts = [report.facts.installations[name].host for name in situation.members]
         hung = _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
-        texts |= {name: "step.restart-empty" for name in hung if report.visits[name].evidence.waits_without_data}
+        empty = {member.name for member in report.facts.members if member.host.waits_without_data}
+        texts |= dict.fromkeys(empty.intersection(hung), "step.restart-empty")
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
         disabled = disabled_at_boot(hosts)
         plan += [self.context.text("step.enable-unit", member=host.name, host=host.place) for host in disabled]
@@ -553,9 +552,8 @@ def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
 
 def _changing_hosts(report: Examination) -> list[str]:
     """Return the hosts with a process that does not respond. In a crash loop, it has ended before the plan is made."""
-    silent = {member.name for member in report.facts.members if not member.responds}
-    installations = [visit.installation for name, visit in report.visits.items() if name in silent]
-    return [installation.host.ssh for installation in installations if installation.running is not None]
+    installations = [member.installation for member in report.facts.members if not member.responds]
+    return [installation.host.ssh for installation in installations if installation and installation.running]
 
 
 def _hung(report: Examination, situation: Situation) -> list[str]:

@@ -11,7 +11,7 @@ All functions raise Problem, OSError.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -29,7 +29,6 @@ from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.histories import Match
@@ -38,7 +37,7 @@ from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 
 
-def settle_declined(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
+def settle_declined(sources: SurveyInputs, facts: Facts) -> None:
     """Keep the cluster's data instead of each copy that the survey has reported."""
     # Decline each copy that has, or may have, writes that the cluster lacks (`needs_decision`), or keys that may as
     # well have been deleted (`is_possible_loss`). Include those that were declined before or are too old to matter.
@@ -46,7 +45,7 @@ def settle_declined(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Vi
     if not declined and facts.setback is not None:
         sources.session.accept_setback()
         return
-    search = CopySearch(sources, facts, visits)
+    search = CopySearch(sources, facts)
     search.read_failed_members()
     _record(search, declined)
 
@@ -65,7 +64,7 @@ def files_given_up(facts: Facts, source: str) -> list[DataCopy]:
 def settle_after_rebuild(sources: SurveyInputs, copies: Sequence[DataCopy]) -> None:
     """Record in a new cluster the files whose keys the operator was shown before its plan."""
     survey = survey_members(sources, Depth.ALL_HOSTS)
-    _record(CopySearch(sources, survey.facts, survey.visits), copies)
+    _record(CopySearch(sources, survey.facts), copies)
 
 
 def settle_merged(sources: SurveyInputs, db_path: str, keys: KeySet) -> None:
@@ -74,7 +73,7 @@ def settle_merged(sources: SurveyInputs, db_path: str, keys: KeySet) -> None:
     The copies are recognized by their content, because the operator may have given another name for the same data.
     """
     survey = survey_members(sources, Depth.ALL_HOSTS)
-    search = CopySearch(sources, survey.facts, survey.visits)
+    search = CopySearch(sources, survey.facts)
     with visiting(DISK_WORK_S), ExitStack() as scratch:
         search.read_failed_members()
         search.read_other_copies()

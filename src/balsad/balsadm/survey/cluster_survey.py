@@ -18,7 +18,7 @@ the endpoints of members that were found elsewhere (`probe_known`). A repair tha
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import Problem
@@ -36,7 +36,6 @@ from balsad.balsadm.survey.readings.cluster import (
 
 if TYPE_CHECKING:
     from balsad.balsadm.cluster.connection import Connection
-    from balsad.balsadm.survey.host_visits.examiner import Visit
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,8 +44,6 @@ class ClusterSurvey:
     members: Sequence[MemberStatus]
     failure: Problem | None = None
     """Why no endpoint supplied the member list. `members` then come from the hosts or from the record."""
-    visits: Mapping[str, Visit] = field(default_factory=dict)
-    """By member name. A member whose host was not selected for a visit is absent."""
 
 
 def take_survey(
@@ -96,7 +93,7 @@ def _survey_once(
 
     # ssh does not prompt here: the search may lead to a host that was replaced years ago.
     with visiting_hosts(depth), reading_hosts():
-        return replace(survey, facts=with_copies(sources, survey.facts, survey.visits, uses_ssh=True))
+        return replace(survey, facts=with_copies(sources, survey.facts, uses_ssh=True))
 
 
 def survey_members(
@@ -108,7 +105,7 @@ def survey_members(
     all_serve = failure is None and all(member.health.is_serving for member in members)
     if all_serve and not depth.is_thorough:
         facts = facts_from_probes(sources, members, depth)
-        return ClusterSurvey(_with_waiting_members(sources, facts, {}, depth), members)
+        return ClusterSurvey(_with_waiting_members(sources, facts, depth), members)
     from balsad.balsadm.hosts.transport.reading import reading_hosts
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
     from balsad.balsadm.survey.host_visits.conclusions import with_hidden_quorum, with_visits
@@ -124,15 +121,15 @@ def survey_members(
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
         renew_deadline()
         with reading_hosts():
-            facts = with_broken_links(sources, with_visits(facts, visits), visits, {*gone, *(new_addresses or ())})
-    facts = _with_waiting_members(sources, with_hidden_quorum(facts), visits, depth)
+            facts = with_broken_links(sources, with_visits(facts, visits), {*gone, *(new_addresses or ())})
+    facts = _with_waiting_members(sources, with_hidden_quorum(facts), depth)
     is_explained_by_url = not members and bool(facts.broken_links)  # a wrong URL also sends ssh to the wrong host
     if failure is not None and not is_explained_by_url:
         facts = _with_refused_access(sources, facts, members, failure)
-    return ClusterSurvey(facts, members, failure, visits)
+    return ClusterSurvey(facts, members, failure)
 
 
-def _with_waiting_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], depth: Depth) -> Facts:
+def _with_waiting_members(sources: SurveyInputs, facts: Facts, depth: Depth) -> Facts:
     """Read the hosts' records. `status` does so only after a sign of a missing member, so that it stays quick."""
     connection = sources.session.connection
     if connection.statefulset is not None or not facts.members:
@@ -143,7 +140,7 @@ def _with_waiting_members(sources: SurveyInputs, facts: Facts, visits: Mapping[s
     from balsad.balsadm.survey.member_search.waiting_members import with_waiting_members
 
     with visiting_hosts(depth), reading_hosts():
-        return with_waiting_members(sources, facts, {name: visit.installation for name, visit in visits.items()}, depth)
+        return with_waiting_members(sources, facts, depth)
 
 
 def _may_lack_members(facts: Facts, connection: Connection) -> bool:

@@ -8,9 +8,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.survey.readings.host import HostEvidence
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import newest
 
@@ -18,9 +16,10 @@ from tests.kit.processes.servers import newest
 def findings(endpoint, config):
     settings = MemberSettings(arguments=("etcd", "--config-file=/etcd.yml"), files={"/etcd.yml": config})
     installation = Installation(host=MemberHost(name="m1"), running=describe_server(settings))
-    facts = Facts(now=0, members=(MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint),))
-    visits = {"m1": Visit(evidence=HostEvidence(), installation=installation)}
-    return [own.id for own in with_gateway_findings(facts, visits, Connection(endpoints=(endpoint,))).host_findings]
+    facts = Facts(
+        now=0, members=(MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint, installation=installation),)
+    )
+    return [own.id for own in with_gateway_findings(facts, Connection(endpoints=(endpoint,))).host_findings]
 
 
 @pytest.mark.parametrize("is_on", [False, pytest.param(True, marks=pytest.mark.long)])

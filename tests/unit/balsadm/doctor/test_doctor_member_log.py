@@ -1,7 +1,6 @@
 """The log line that explains why a member does not come back. The lines are etcd's and systemd's."""
 
 import json
-from dataclasses import replace
 
 import pytest
 
@@ -98,7 +97,7 @@ def test_control_characters_are_escaped():
 def test_a_member_that_fails_or_runs_is_not_called_stopped(found, variant):
     host = HostEvidence(access=HostAccess.EXAMINED, is_running=found.running, has_failed=found.is_fatal)
 
-    (finding,) = diagnose(replace(with_member(3, **SILENT, host=host), diagnoses=(found,)), ["member-down"])
+    (finding,) = diagnose(with_member(3, **SILENT, host=host, diagnosis=found), ["member-down"])
 
     assert finding.facts["variant"] == variant
 

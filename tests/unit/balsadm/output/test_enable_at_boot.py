@@ -13,7 +13,7 @@ from tests.kit.balsadm.scenes import site
 
 def test_a_member_that_has_exited_is_not_enabled(monkeypatch):
     facts, context, names = site("up", "up", "stopped"), MagicMock(), ("m2", "m3")
-    visits = {name: Mock(installation=Mock(host=MemberHost(name=name))) for name in names}
+    installations = {name: Mock(host=MemberHost(name=name)) for name in names}
     monkeypatch.setattr(recovery, "TIMING", SimpleNamespace(wait_s=60, poll_s=0, quiet_s=0, settle_s=0))
     monkeypatch.setattr(recovery, "start_members", Mock())
     monkeypatch.setattr(recovery, "take_survey", lambda *_: Mock(facts=facts))
@@ -21,6 +21,8 @@ def test_a_member_that_has_exited_is_not_enabled(monkeypatch):
     supervisors = {name: Mock(enable_command=lambda: "systemctl enable etcd") for name in names}
     monkeypatch.setattr(start_members, "supervisor_of", lambda host: supervisors[host.name])
 
-    recovery.Recovery(context, Answers(), Mock(), Mock())._start(Mock(visits=visits), Mock(members=names))
+    recovery.Recovery(context, Answers(), Mock(), Mock())._start(
+        Mock(facts=Mock(members=(), installations=installations)), Mock(members=names)
+    )
 
     assert [name for name in names if supervisors[name].enable.called] == ["m2"]

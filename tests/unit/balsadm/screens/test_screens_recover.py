@@ -62,6 +62,13 @@ class Run:
         return self.screen
 
 
+def with_diagnoses(facts, *diagnoses):
+    by_name = {diagnosis.member: diagnosis for diagnosis in diagnoses}
+    return replace(
+        facts, members=tuple(replace(member, diagnosis=by_name.get(member.name)) for member in facts.members)
+    )
+
+
 def with_copies(*copies, states=("up", "up", "up")):
     return site(*states, copies=(CURRENT, *copies))
 
@@ -170,7 +177,7 @@ def test_rejected_setting(screen, flag):
         for member in facts.members
     )
     run = Run(screen(f"balsadm recover --yes{flag}"))
-    run.survey(facts := replace(facts, diagnoses=tuple(diagnoses)))
+    run.survey(facts := with_diagnoses(facts, *diagnoses))
     starts = [Note("step.start-stopped", {"member": member.name, "host": member.host.host}) for member in facts.members]
     run.screen.show(Report(plan=[Note("recover.starts-again", {})])).confirm(*starts)
     run.hand_over(facts, has_failed=True).check()
@@ -281,7 +288,7 @@ def test_rejected_clients(screen, cause, flag):
 def test_an_unknown_fatal_line_comes_before_what_the_files_show(screen):
     death = MemberDiagnosis(member="m3", host="10.0.0.3", log_line="panic: something new", is_fatal=True)
     run = Run(screen("balsadm recover"))
-    run.plan(replace(site("up", "up", "empty"), diagnoses=(death,)), LostWrites(), scenes.member_steps("m3"))
+    run.plan(with_diagnoses(site("up", "up", "empty"), death), LostWrites(), scenes.member_steps("m3"))
     run.screen.check()
 
 

@@ -69,7 +69,7 @@ PLACE = {"member": "old", "host": "localhost"}
 )
 def test_a_former_member_that_cannot_be_inspected_is_reported_unless_it_is_gone(problem, is_reported):
     sources = Mock(session=Mock(problem_of=lambda error: error), output=Mock(text=Texts("en")))
-    context = SearchContext(sources, survey("up"), {})
+    context = SearchContext(sources, survey("up"))
 
     read_lead(context, Installation(host=FORMER, problem=problem), set())
 

@@ -87,7 +87,7 @@ class _Terminal:
         if report.facts.refused_access is not None:  # any other finding would be a symptom
             ATTENDANCE.note_refusals()
             return
-        ignored = [finding for finding in ignored_flags(report.visits) if finding.about in situation.members]
+        ignored = [finding for finding in ignored_flags(report.facts) if finding.about in situation.members]
         faults = [*errors_in(report.findings), *ignored]
         if report.members:
             self.output.show(self._report.diagnosis(self._state(report), report.facts, faults, situation))

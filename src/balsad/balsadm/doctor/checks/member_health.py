@@ -41,9 +41,7 @@ def member_down(facts: Facts) -> Iterator[Finding]:
 
 def _why_not_formed(member: MemberFacts, facts: Facts) -> dict[str, object]:
     """Return the fields for a member of a cluster that may be new, where an empty data directory is no fault."""
-    error = next(
-        (diagnosis.log_line or diagnosis.state for diagnosis in facts.diagnoses if diagnosis.member == member.name), ""
-    )
+    error = "" if member.diagnosis is None else member.diagnosis.log_line or member.diagnosis.state
     host = replace(member.host, data=DataState.PRESENT, lacks_log=False, reason=error)
     state = Health.NO_QUORUM if host.is_running else Health.STOPPED
     return {

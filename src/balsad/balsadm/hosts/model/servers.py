@@ -29,6 +29,8 @@ class EtcdServer:
     source: str = ""
     """`pid 4711`, or the unit, file or container that would start it."""
     pid: str = ""
+    has_process: bool = False
+    """Whether these stored settings stand in for a process whose own cannot be read."""
     open_db: str = ""
     """The link in /proc to the database that the process has open."""
     unit: str = ""
@@ -53,6 +55,25 @@ class EtcdServer:
     @property
     def program(self) -> str:
         return "" if self.settings is None else self.settings.program
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self.pid) or self.has_process
+
+    @property
+    def runner(self) -> str:
+        """What runs it, for messages."""
+        return self.unit or self.manifest or (self.container and f"container {self.container}") or self.source
+
+    @property
+    def is_configured(self) -> bool:
+        """Whether any of its URLs is set. A package's default unit has none."""
+        return any(name.endswith("-urls") for name in self.flags)
+
+    @property
+    def is_in_container(self) -> bool:
+        """Whether it is in a container, even if only its process shows that. A static pod does not count."""
+        return bool(self.container or (self.container_id and not self.manifest))
 
     def path(self, setting: str) -> str:
         """The file on the host that a setting names; empty if it is not set."""

@@ -233,7 +233,7 @@ def _require_other_evidence(
     has_connections = None if host is None else supervisor_of(host).has_peer_connections()
     if has_connections:
         report("peer-port-checked-in-process")
-    elif has_connections is None and any(map(_connects_from_here, urls)):
+    elif has_connections is None and any(map(accepts_connections, urls)):
         report("peer-port-checked-elsewhere", host="localhost")
     else:
         problem = Problem("peer-port-unobserved", member=name, url=urls[0], sources=sources)

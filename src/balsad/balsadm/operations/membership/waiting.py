@@ -56,7 +56,7 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
         return None
     with output.muted():
         survey = survey_members(PlainInputs(session, output), Depth.ALL_HOSTS)
-    facts, installations = survey.facts, [visit.installation for visit in survey.visits.values()]
+    facts, installations = survey.facts, list(survey.facts.installations.values())
     waiting = {member.name: member for member in facts.unfinished_rebuild.waiting} if facts.unfinished_rebuild else {}
     # The member list lacks the server, so look for its peer URL among the waiting servers, this machine's retired
     # server (None if there is none), and the `initial-cluster` settings of the visited hosts.

@@ -230,7 +230,7 @@ def _replaced_by(record: RebuildRecord) -> set[str]:
 
 def _local_servers() -> list[EtcdServer]:
     with suppress(Problem):  # this machine has no shell
-        return [member.server for member in find_installed() if member.server.data_dir]
+        return [member for member in find_installed() if member.data_dir]
     return []
 
 

@@ -14,7 +14,7 @@ A *second cluster* is a running server with another history than the cluster.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
@@ -30,7 +30,6 @@ from balsad.balsadm.survey.copies.log_evidence import count_discarded
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.member_search.revision_gaps import as_second_cluster
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
@@ -43,9 +42,9 @@ _SAFETY_COPY_AGE_S: Final = 3600
 """How long before a restore a snapshot may have been saved to count as the data that the restore has replaced."""
 
 
-def with_copies(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], *, uses_ssh: bool) -> Facts:
+def with_copies(sources: SurveyInputs, facts: Facts, *, uses_ssh: bool) -> Facts:
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
-    search = CopySearch(sources, facts, visits)
+    search = CopySearch(sources, facts)
     search.read_failed_members()
     if _is_usual_outage(search):  # a full search would delay the repair
         result = _quick_check(search)
@@ -198,15 +197,15 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
 # ---- a second entry point, for `doctor` after it has compared the members' hashes
 
 
-def with_divergent_members(sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+def with_divergent_members(sources: SurveyInputs, facts: Facts) -> Facts:
     """Compare the keys of each *divergent* member, whose hash differs from the others', with the current data.
 
     A member that has keys of its own is added to the second clusters, so that no repair simply replaces it.
     """
     # If a divergent member has served as the current data, all copies must be compared again.
     if any(copy.relation is Relation.CURRENT and copy.name in facts.divergent for copy in facts.copies):
-        facts = with_copies(sources, facts, visits, uses_ssh=True)
-    search = CopySearch(sources, facts, visits)
+        facts = with_copies(sources, facts, uses_ssh=True)
+    search = CopySearch(sources, facts)
     second_cluster_names = {second_cluster.name for second_cluster in facts.second_clusters}
     for member in (member for member in facts.divergent_members if member.name not in second_cluster_names):
         # Read the current data again for each member: a `Current` caches its keys, and the cluster is still writing.

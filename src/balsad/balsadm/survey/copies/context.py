@@ -5,7 +5,7 @@ One unreadable file must not end a survey. It is either skipped, and named in th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
@@ -20,7 +20,6 @@ from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import HostSkipped
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import SurveyInputs, has_backups
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.table.case import Case
@@ -33,11 +32,11 @@ T = TypeVar("T")
 class SearchContext:
     """Shared by the threads that read the hosts. They only add to `unread` and to the cache of origins."""
 
-    def __init__(self, sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
+    def __init__(self, sources: SurveyInputs, facts: Facts) -> None:
         self.sources, self.session, self.facts = sources, sources.session, facts
         self.case = Case(facts, Answers())
         self.has_backups = has_backups(sources)
-        self.installations = {name: visit.installation for name, visit in visits.items()}
+        self.installations = facts.installations
         self.hosts = {name: found.host for name, found in self.installations.items() if has_readable_files(found)}
         """The members whose files can be read, by name."""
         self.unread: list[Unread] = []

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.local_clusters import InstalledMember
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing
@@ -31,7 +30,7 @@ def initial_members(installation: Installation) -> list[KnownMember]:
     for server in (installation.running, installation.next_start):
         if server is None:
             continue
-        for name, url in InstalledMember(server, is_running=False).initial_peers:
+        for name, url in server.initial_peers:
             has_unexpanded_variable = "$" in url
             if url.startswith("http") and not has_unexpanded_variable:
                 members.append(KnownMember(name=name, peer_urls=(url,)))

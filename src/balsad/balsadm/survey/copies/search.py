@@ -28,7 +28,6 @@ from balsad.balsadm.survey.copies.leads import (
 from balsad.balsadm.survey.copies.listed_members import competing_members, read_members, report_other_data_dirs
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead, with_unlisted
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
@@ -37,8 +36,8 @@ _RECORDS_MAX: Final = 3
 
 
 class CopySearch(SearchContext):
-    def __init__(self, sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit]) -> None:
-        super().__init__(sources, facts, visits)
+    def __init__(self, sources: SurveyInputs, facts: Facts) -> None:
+        super().__init__(sources, facts)
         self.found: list[ReadCopy] = []
 
         # ---- set by the full search

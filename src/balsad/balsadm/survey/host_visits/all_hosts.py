@@ -4,7 +4,7 @@
 of the members that do not serve, unless one of them is cut off from a cluster that has a quorum.
 
 A *visit* logs in to one host and examines the member's installation, process and files. Its findings are
-`Visit.evidence`. A *thorough* depth is that of `doctor` and of repairs. Two kinds of members are visited a second time:
+`MemberFacts.host`. A *thorough* depth is that of `doctor` and of repairs. Two kinds of members are visited twice:
 one whose name has led to the wrong host, and one that may have moved to another address.
 """
 
@@ -26,7 +26,7 @@ from balsad.balsadm.hosts.transport.reading import reading_hosts
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits.cross_checks import with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
-from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
+from balsad.balsadm.survey.host_visits.examiner import HostExaminer
 from balsad.balsadm.survey.host_visits.installation_search import addresses_in_settings
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
@@ -43,8 +43,8 @@ def visit_hosts(
     depth: Depth,
     new_addresses: Mapping[str, str],
     gone: Collection[str],
-) -> dict[str, Visit]:
-    """Visit the hosts that this depth needs. Returns the visits by member name.
+) -> dict[str, MemberFacts]:
+    """Visit the hosts that this depth needs. Returns their members by name, with what the hosts show.
 
     `new_addresses` is `--address`, by member name. `gone` are the members that the operator has declared lost.
     """
@@ -66,7 +66,7 @@ def visit_hosts(
     data_check = DataCheck(output=sources.output, depth=depth, cluster_id=cluster_id, has_quorum=facts.has_quorum)
     examiner = HostExaminer(texts=sources.output.text, depth=depth, facts=facts, data_check=data_check)
 
-    def visit(member: MemberFacts) -> Visit:
+    def visit(member: MemberFacts) -> MemberFacts:
         is_lost = member.name in gone and member.health is Health.DOWN
         # A host that was declared lost, and seems to be off, gets only a second to respond.
         with expecting_lost_host() if is_lost else nullcontext():
@@ -82,23 +82,23 @@ def visit_hosts(
         if depth.is_thorough:
             visits |= _follow_settings(session, examiner, selected, visits, new_addresses)
 
-    return {member.name: with_skipped_entries(sources, member, visits[member.name]) for member in selected}
+    return {member.name: with_skipped_entries(sources, visits[member.name]) for member in selected}
 
 
 def _follow_settings(
     session: ClusterSession,
     examiner: HostExaminer,
     members: Sequence[MemberFacts],
-    visits: Mapping[str, Visit],
+    visits: Mapping[str, MemberFacts],
     new_addresses: Mapping[str, str],
-) -> dict[str, Visit]:
+) -> dict[str, MemberFacts]:
     """Look again for each member that was not found, at the addresses in the other members' `initial-cluster`.
 
     Returns the visits of those members, by name.
     """
-    installations = [visit.installation for visit in visits.values()]
+    installations = [visit.installation for visit in visits.values() if visit.installation is not None]
 
-    def follow(member: MemberFacts) -> Visit:
+    def follow(member: MemberFacts) -> MemberFacts:
         first = visits[member.name]
         addresses = addresses_in_settings(member, installations)
         if member.name in new_addresses:  # the operator's address is not replaced, but a better one is offered
@@ -106,30 +106,30 @@ def _follow_settings(
         for address in addresses:
             visit = _visit(session, examiner, member, {member.name: address})
             # The member is installed at this address, and its host no longer has the old one.
-            if visit.evidence.addresses_after_move:
+            if visit.host.addresses_after_move:
                 return visit
             # A host exists there but refuses the login, so the address can only be suggested to the operator.
-            if visit.evidence.is_refused:
+            if visit.host.is_refused:
                 return first.with_evidence(suggested_address=address)
         return first
 
     # These members neither respond, nor has their first visit found an etcd installation.
-    missing = [member for member in members if visits[member.name].installation.server is None and not member.responds]
+    missing = [member for member in members if visits[member.name].server is None and not member.responds]
     return {member.name: visit for member, visit in zip(missing, on_all(missing, follow), strict=True)}
 
 
-def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, Visit]) -> bool:
+def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, MemberFacts]) -> bool:
     """Whether the member's listed name has led its visit to a clone: a server that runs on a copy of its data.
 
     A clone publishes its own name under the member's ID, and that name selects the clone's host in the cluster
     file.
     """
-    server = visits[member.name].installation.server
+    server = visits[member.name].server
     # The visited server has the member's peer URL, so it is the member itself.
     if server is not None and set(server.peer_urls).intersection(member.peer_urls):
         return False
     # `data_of` is set on a host that has another member's data. `installed_name` is the name in that host's settings.
-    clones = [visit.evidence for visit in visits.values() if visit.evidence.data_of == member.id]
+    clones = [visit.host for visit in visits.values() if visit.host.data_of == member.id]
     return any(clone.installed_name == member.name for clone in clones)
 
 
@@ -140,7 +140,7 @@ def _visit(
     new_addresses: Mapping[str, str],
     *,
     is_misnamed: bool = False,
-) -> Visit:
+) -> MemberFacts:
     """Determine where a member's host is, examine it, and add the command that starts or restarts the member.
 
     With `is_misnamed`, the member is listed under a clone's name. Its host settings are then looked up under the name
@@ -161,9 +161,10 @@ def _visit(
         settings["endpoints"] = member.endpoint
 
     visit = examiner.visit(replace(member, name=name), settings, has_new_address=bool(new_address))
-    if visit.start:  # the examiner has found a distribution, such as k3s, with its own start command
+    visit = replace(visit, name=member.name)
+    if visit.start or visit.installation is None:  # a distribution, such as k3s, has its own start command
         return visit
-    runs = visit.evidence.is_running or member.health is Health.HUNG or member.health.is_running
+    runs = visit.host.is_running or member.health is Health.HUNG or member.health.is_running
     return replace(visit, start=start_of(visit.installation, settings, runs=runs))
 
 

@@ -10,32 +10,25 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, Unread
 from balsad.balsadm.survey.readings.host import ForeignServer, HostAccess
 
 
-def with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+def with_visits(facts: Facts, visits: Mapping[str, MemberFacts]) -> Facts:
     """Add the evidence of the hosts, and correct the verdicts that it contradicts."""
-    members = tuple(_with_visit(member, visits.get(member.name)) for member in facts.members)
+    members = tuple(_corrected(visits.get(member.name, member)) for member in facts.members)
     unread = list(facts.unread)
     for member in members:
         if member.host.access.has_failed:
             unread.append(Unread(source="hosts", about=member.name, reason=member.host.reason))
         elif member.host.unread_files is not None:
             unread.append(Unread(source="hosts", about=member.name, reason=member.host.unread_files.reason))
-    diagnoses = tuple(visit.diagnosis for visit in visits.values() if visit.diagnosis is not None)
-    return replace(
-        facts, state=_corrected_state(facts, members), members=members, diagnoses=diagnoses, unread=tuple(unread)
-    )
+    return replace(facts, state=_corrected_state(facts, members), members=members, unread=tuple(unread))
 
 
-def _with_visit(member: MemberFacts, visit: Visit | None) -> MemberFacts:
-    if visit is None:
-        return member
-    host = visit.evidence
-    member = replace(member, host=host, start=visit.start)
+def _corrected(member: MemberFacts) -> MemberFacts:
+    host = member.host
     is_seen_stopped = host.access is HostAccess.EXAMINED and not host.is_running
     if member.health is Health.UNREACHABLE and is_seen_stopped:
         return replace(member, health=Health.STOPPED)  # the probes have only assumed that it runs

@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any
 
 from balsad.balsadm.base.problem import DataOffVolume, OnlyOtherMembers, Problem, SettingsUnreadable
 from balsad.balsadm.cluster.verdict import Health
@@ -69,22 +68,6 @@ from balsad.balsadm.texts import Texts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Visit:
-    """The result for one host: plain evidence for the diagnosis, and the installation for a repair."""
-
-    evidence: HostEvidence
-    installation: Installation
-    diagnosis: MemberDiagnosis | None = None
-    start: str = ""
-    """The command that starts the member, or restarts one that hangs, if its supervisor has one."""
-    db_index: int | None = None
-    """The last entry that the db file of a serving member has applied, if that was read."""
-
-    def with_evidence(self, **fields: Any) -> Visit:
-        return replace(self, evidence=replace(self.evidence, **fields))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class HostExaminer:
     texts: Texts
     depth: Depth
@@ -92,15 +75,14 @@ class HostExaminer:
     """What the members' API has shown."""
     data_check: DataCheck
 
-    def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> Visit:
-        """Examine the member's host. What could not be examined is part of the evidence."""
+    def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> MemberFacts:
+        """Return the member with what its host shows. What could not be examined is part of that evidence."""
         installation = find_installation(member, settings, self.facts, has_new_address=has_new_address)
+        member = replace(member, installation=installation)
         try:
             return self._examine(member, installation)
         except Problem as problem:
-            return Visit(
-                evidence=evidence_of_failure(self.texts, installation.host, problem), installation=installation
-            )
+            return replace(member, host=evidence_of_failure(self.texts, installation.host, problem))
 
     @property
     def _peer_hosts(self) -> frozenset[str]:
@@ -113,23 +95,24 @@ class HostExaminer:
         all_serve = all(member.health.is_serving for member in facts.members)
         return facts.repair is None and (all_serve or not facts.has_quorum)
 
-    def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
+    def _examine(self, member: MemberFacts, installation: Installation) -> MemberFacts:
         if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
+            member = replace(member, installation=installation)
         elif installation.installer.owns_files:  # a distribution without a unit that could be examined
-            return _unmanaged(installation)
+            return _unmanaged(member, installation)
 
         if installation.problem is not None:
             return self._examine_unconfirmed(member, installation, installation.problem)
         host, copies = installation.host, self._will_search_copies
         if _counts_as_serving(member, installation):
             with in_one_round([host], lambda _: serving_readers(installation, self.depth, searches_copies=copies)):
-                return self._examine_serving(installation)
+                return self._examine_serving(member, installation)
         readers = failing_readers(installation, member.health, self.depth, searches_copies=copies)
         with in_one_round([host], lambda _: readers):
             return self._examine_failing(member, installation)
 
-    def _examine_unconfirmed(self, member: MemberFacts, installation: Installation, problem: Problem) -> Visit:
+    def _examine_unconfirmed(self, member: MemberFacts, installation: Installation, problem: Problem) -> MemberFacts:
         """Examine a host on which the member's installation was not found, or not confirmed."""
         host, diagnosis = installation.host, None
         if installation.server is not None and not member.health.is_serving:
@@ -148,36 +131,34 @@ class HostExaminer:
         elif member.health in (Health.STOPPED, Health.DOWN) and lacks_settings:
             # Its unit or its settings may have been removed, while its data is still there.
             evidence = replace(evidence, obstacle=obstacles.data_without_settings(member, host))
-        return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+        return replace(member, host=evidence, diagnosis=diagnosis)
 
-    def _examine_serving(self, installation: Installation) -> Visit:
+    def _examine_serving(self, member: MemberFacts, installation: Installation) -> MemberFacts:
         """Look for the faults that balsadm's own requests do not show: for other clients, or at the next start."""
         host = installation.host
-        visit = Visit(
-            evidence=replace(_read_settings_and_mounts(installation), is_running=True), installation=installation
-        )
+        member = replace(member, host=replace(_read_settings_and_mounts(installation), is_running=True))
         if self.depth.is_thorough and installation.distribution_service is None:
             try:
-                visit = visit.with_evidence(restarts=find_restarts(host))
-                visit = visit.with_evidence(rejected_clients=find_rejected_clients(installation))
+                member = member.with_evidence(restarts=find_restarts(host))
+                member = member.with_evidence(rejected_clients=find_rejected_clients(installation))
             except Problem as problem:
-                visit = visit.with_evidence(unread_files=unknown_because(self.texts, problem))
+                member = member.with_evidence(unread_files=unknown_because(self.texts, problem))
         reads_files = self.depth.is_thorough and not host.pod and installation.server is not None
         if not reads_files:
-            return visit
-        visit = visit.with_evidence(
+            return member
+        member = member.with_evidence(
             deleted_path=obstacles.deleted_file(installation),
             full_disk=obstacles.full_disk(host, obstacles.GROWTH_BYTES),
         )
         try:
-            visit = visit.with_evidence(wrong_keys=read_wrong_keys(host))
-            return replace(visit, db_index=read_db(host, applied_index))
+            member = member.with_evidence(wrong_keys=read_wrong_keys(host))
+            return member.with_evidence(db_index=read_db(host, applied_index))
         except DbInUse:  # a member that keeps writing its db file does not skip entries
-            return visit
+            return member
         except Problem as problem:
-            return visit.with_evidence(unread_files=unknown_because(self.texts, problem))
+            return member.with_evidence(unread_files=unknown_because(self.texts, problem))
 
-    def _examine_failing(self, member: MemberFacts, installation: Installation) -> Visit:
+    def _examine_failing(self, member: MemberFacts, installation: Installation) -> MemberFacts:
         """Read the member's settings and log and, unless they already explain the failure, its data."""
         host = installation.host
         if host.pod and self.depth is Depth.REPAIR:
@@ -199,12 +180,12 @@ class HostExaminer:
 
         is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings_and_mounts` finds
         if is_unmounted:  # the files at the mount point are not the member's data
-            return _visit_with_log(installation, basics, diagnosis)
+            return _with_log(member, basics, diagnosis)
         if not host.pod and (mark := read_wrong_keys(host)):
             # A repair has stopped it, because its keys failed the verification. Neither its log nor its data matter.
-            return Visit(evidence=replace(basics, wrong_keys=mark), installation=installation)
+            return replace(member, host=replace(basics, wrong_keys=mark))
         evidence = self._find_cause(member, installation, basics, diagnosis.message_id)
-        return _visit_with_log(installation, evidence, diagnosis)
+        return _with_log(member, evidence, diagnosis)
 
     def _find_cause(
         self, member: MemberFacts, installation: Installation, basics: HostEvidence, message_id: str
@@ -241,7 +222,7 @@ def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
     return member.health is Health.HEALTHY
 
 
-def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Visit:
+def _with_log(member: MemberFacts, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> MemberFacts:
     """Build the result. Beside another cause, a logged error about the data is dropped: its repair would not help."""
     has_other_cause = evidence.obstacle is not None or evidence.misplaced_data is not None
     if has_other_cause and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
@@ -249,7 +230,7 @@ def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosi
     is_explained = evidence.lacks_descriptors or evidence.rejected_source or evidence.configured_address is not None
     if is_explained and not diagnosis.is_fatal:  # its warnings are only symptoms, and their advice leads away
         diagnosis = replace(diagnosis, log_line="", message_id="")
-    return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+    return replace(member, host=evidence, diagnosis=diagnosis)
 
 
 def _is_retired(host: MemberHost) -> bool:
@@ -273,10 +254,10 @@ def _with_embedded_server(installation: Installation) -> Installation:
     return replace(installation, host=host, running=process, next_start=None)
 
 
-def _unmanaged(installation: Installation) -> Visit:
+def _unmanaged(member: MemberFacts, installation: Installation) -> MemberFacts:
     host, installer = installation.host, installation.installer
     evidence = HostEvidence(access=HostAccess.UNMANAGED, host=host.place, reason=installer.value)
-    return Visit(evidence=evidence, installation=installation, start=start_command(installer, host))
+    return replace(member, host=evidence, start=start_command(installer, host))
 
 
 def _read_settings_and_mounts(installation: Installation) -> HostEvidence:

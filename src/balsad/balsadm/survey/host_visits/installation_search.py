@@ -93,10 +93,9 @@ def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Insta
     if unmatched.server is not None or not isinstance(unmatched.problem, OnlyOtherMembers | NotInstalled):
         return None
     with suppress(Problem):  # the caller reports the problem of `unmatched`
-        for installed in find_installed(unmatched.host, with_containers=False):
-            server = installed.server
+        for server in find_installed(unmatched.host, with_containers=False):
             is_intended = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
-            if is_intended and not installed.is_running and server.data_dir and (server.unit or server.manifest):
+            if is_intended and not server.is_running and server.data_dir and (server.unit or server.manifest):
                 service = server.unit or unmatched.host.service
                 host = replace(unmatched.host, data_dir=server.data_dir, service=service, manifest=server.manifest)
                 return Installation(host=host, next_start=server)

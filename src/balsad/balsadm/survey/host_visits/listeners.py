@@ -88,7 +88,7 @@ def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
     if server is None or not supervisor_of(host).runs_on_host(server):
         return None
     for conflict in port_conflicts(find_installed(host, with_containers=False)):
-        if conflict.member.server.data_dir == server.data_dir:
+        if conflict.member.data_dir == server.data_dir:
             finding = conflict.finding
             return Obstacle(id="second-etcd", command=host.command_from_here(str(finding.remedy)), facts=finding.facts)
     if message_id != "address-in-use":

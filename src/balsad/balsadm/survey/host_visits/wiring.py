@@ -24,14 +24,13 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
-from balsad.balsadm.hosts.local_clusters import InstalledMember, find_installed
+from balsad.balsadm.hosts.local_clusters import find_installed
 from balsad.balsadm.hosts.model.host import DEFAULT_SERVICE, MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
-from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
@@ -48,9 +47,7 @@ _OF_CLIENT_URLS: Final = (Cause.CLIENT_URL_UNSERVED, Cause.CLIENT_URL_COPIED)
 _OF_FIRST_START: Final = (Cause.FIRST_START, Cause.OTHER_PEER_URL, Cause.NOT_ADDED)
 
 
-def with_broken_links(
-    sources: SurveyInputs, facts: Facts, visits: Mapping[str, Visit], answered: Collection[str]
-) -> Facts:
+def with_broken_links(sources: SurveyInputs, facts: Facts, answered: Collection[str]) -> Facts:
     """Check the members' URLs, and add each broken link to the facts.
 
     `answered` are the members that the operator has declared lost or moved: their old URLs no longer matter.
@@ -63,9 +60,9 @@ def with_broken_links(
 
     # Describe each member as a node, and read its host.
     members = [member for member in facts.members if not member.is_zombie]
-    nodes = on_all(members, lambda member: _node(member, visits.get(member.name), facts, is_unformed=is_unformed))
+    nodes = on_all(members, lambda member: _node(member, facts, is_unformed=is_unformed))
     nodes = [Node(name=node.name) if node.name in answered else node for node in nodes]
-    nodes = _without_duplicates(read_nodes(_with_local_server(sources, nodes)), visits)
+    nodes = _without_duplicates(read_nodes(_with_local_server(sources, nodes)), members)
     if is_unformed and not answered:
         nodes = with_intended_list(nodes)
 
@@ -135,7 +132,7 @@ def _is_empty(member: MemberFacts) -> bool:
     return host.data is DataState.MISSING or host.has_only_bootstrap_data or host.waits_without_data
 
 
-def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed: bool) -> Node:
+def _node(member: MemberFacts, facts: Facts, *, is_unformed: bool) -> Node:
     """Describe a member for the check. The node gets a host and a server only if its visit has found usable ones."""
     evidence = member.host
     has_no_keys = _is_empty(member) or evidence.has_empty_store or evidence.access is not HostAccess.EXAMINED
@@ -149,14 +146,11 @@ def _node(member: MemberFacts, visit: Visit | None, facts: Facts, *, is_unformed
         is_new=is_unformed or (member.health is Health.UNSTARTED and has_no_keys and not evidence.is_retired),
         has_own_log=has_log and not evidence.data_of and not is_unformed,
         is_rejected=member.health is Health.TLS_REJECTED,
-        logs_unknown_ca=any(
-            (diagnosis.member, diagnosis.message_id) == (member.name, "authority-unknown")
-            for diagnosis in facts.diagnoses
-        ),
+        logs_unknown_ca=member.diagnosis is not None and member.diagnosis.message_id == "authority-unknown",
     )
-    if visit is None or evidence.access not in (HostAccess.EXAMINED, HostAccess.UNCLEAR):
+    installation = member.installation
+    if installation is None or evidence.access not in (HostAccess.EXAMINED, HostAccess.UNCLEAR):
         return node
-    installation = visit.installation
     if isinstance(installation.problem, HostUnreachable) or installation.installer.owns_files:
         return node
     host, server = installation.host, installation.server
@@ -181,7 +175,7 @@ def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
             names_a_member = any(url in listed for _, url in installed.initial_peers)
             if names_a_member and not any(_is_server_of(other, installed, node) for other in facts.members):
                 related.append(installed)
-        if len(related) == 1 and shares_network(host, server := _with_files(related[0].server, host)):
+        if len(related) == 1 and shares_network(host, server := _with_files(related[0], host)):
             return _with_server(node, _host_of(server, host), server, is_running=related[0].is_running)
     return node
 
@@ -192,9 +186,9 @@ def _with_server(node: Node, host: MemberHost, server: EtcdServer, *, is_running
     return replace(node, host=host, server=server, stored=stored, is_running=is_running)
 
 
-def _is_server_of(other: MemberFacts, found: InstalledMember, node: Node) -> bool:
+def _is_server_of(other: MemberFacts, found: EtcdServer, node: Node) -> bool:
     """Whether a server on the node's host is another member, and not a copy of that member's settings."""
-    if other.name == node.name or set(other.peer_urls).isdisjoint(found.server.peer_urls):
+    if other.name == node.name or set(other.peer_urls).isdisjoint(found.peer_urls):
         return False
     shares_host = not set(map(hostname_of, other.peer_urls)).isdisjoint(map(hostname_of, node.peer_urls))
     return shares_host or found.is_running
@@ -223,7 +217,7 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
         return list(nodes)
     with suppress(Problem):  # this machine has no shell
         for installed in find_installed(with_containers=False):
-            server = _with_files(installed.server, MemberHost(name="-"))
+            server = _with_files(installed, MemberHost(name="-"))
             host = _host_of(server, MemberHost(name=server.name, peer_urls=server.peer_urls))
             # balsadm retires a server with a blocking file in the place of its `member` directory.
             is_retired = os.path.isfile(f"{server.data_dir}/member")
@@ -241,17 +235,14 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
     return list(nodes)
 
 
-def _without_duplicates(nodes: Sequence[Node], visits: Mapping[str, Visit]) -> list[Node]:
+def _without_duplicates(nodes: Sequence[Node], members: Sequence[MemberFacts]) -> list[Node]:
     """Leave each server to one node, and sort the nodes by name.
 
     A wrong name or URL may lead two visits to one server. It belongs to the member that was recognized there.
     """
-
-    def is_recognized(node: Node) -> bool:
-        return node.name in visits and visits[node.name].installation.server is not None
-
+    recognized = {member.name for member in members if member.server is not None}
     kept: list[Node] = []
-    for node in sorted(nodes, key=lambda node: not is_recognized(node)):
+    for node in sorted(nodes, key=lambda node: node.name not in recognized):
         if any(_have_one_server(node, other) for other in kept):
             if node.is_listed:
                 kept.append(Node(name=node.name, id=node.id, peer_urls=node.peer_urls, is_new=node.is_new))
@@ -347,16 +338,11 @@ def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[s
         return replace(facts, broken_links=(*facts.broken_links, obstacle))
     members = []
     for member in facts.members:
-        if member.id + member.name in blocked:
-            members.append(replace(member, host=replace(member.host, obstacle=obstacle, addresses_after_move=())))
-        else:
-            members.append(member)
-    if link.cause in _OF_FIRST_START:  # etcd's error about those is a dump of the whole member list
-        names = {member.name for member in affected}
-        diagnoses = (
-            replace(diagnosis, log_line="") if diagnosis.member in names else diagnosis for diagnosis in facts.diagnoses
-        )
-        facts = replace(facts, diagnoses=tuple(diagnoses))
+        is_dump = link.cause in _OF_FIRST_START and member in affected  # etcd then logs the whole member list
+        if is_dump and member.diagnosis is not None:
+            member = replace(member, diagnosis=replace(member.diagnosis, log_line=""))
+        is_blocked = member.id + member.name in blocked
+        members.append(member.with_evidence(obstacle=obstacle, addresses_after_move=()) if is_blocked else member)
     return replace(facts, members=tuple(members))
 
 

@@ -14,7 +14,7 @@ which balsadm has stopped and keeps from starting. `records.settled` is stored i
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -89,32 +89,30 @@ def read_cluster_record(
     return None if rebuild is None else SettledRecord(revision=rebuild.revision, rebuild=rebuild)
 
 
-def with_waiting_members(
-    sources: SurveyInputs, facts: Facts, visited: Mapping[str, Installation], depth: Depth
-) -> Facts:
+def with_waiting_members(sources: SurveyInputs, facts: Facts, depth: Depth) -> Facts:
     """Add the unfinished rebuild, this machine's retired server, and an operation that runs on another machine."""
     session = sources.session
     local = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
     listed = []
     if facts.may_be_rebuilt:  # a member's revision is as high as those at which a rebuild starts
-        listed = on_all(facts.members, lambda member: read_server(session, _known(member), visited.get(member.name)))
+        listed = on_all(facts.members, lambda member: read_server(session, _known(member), member.installation))
     record = agreed_record((server.records.rebuild for server in (*listed, *local)), _cluster_id(facts))
     facts = replace(facts, has_rebuild_record=record is not None)
     if record is not None:
         facts = _with_unfinished(sources, facts, record, listed, local, depth)
     facts = _with_local_server(sources, facts, local)
     if depth.is_thorough and facts.repair is None:
-        facts = replace(facts, unpromoted=_unpromoted_learners(session, facts, visited))
+        facts = replace(facts, unpromoted=_unpromoted_learners(session, facts))
     if facts.state is not None and facts.waiting_names:
         facts = replace(facts, state=LOWERED_STATES.get(facts.state, facts.state))
     return facts
 
 
-def _unpromoted_learners(session: ClusterSession, facts: Facts, visited: Mapping[str, Installation]) -> tuple[str, ...]:
+def _unpromoted_learners(session: ClusterSession, facts: Facts) -> tuple[str, ...]:
     names = []
     for member in facts.members:
         if member.is_learner and member.is_alive and member.has_name and member.name not in facts.waiting_names:
-            settled = read_server(session, _known(member), visited.get(member.name)).records.settled
+            settled = read_server(session, _known(member), member.installation).records.settled
             if settled is not None and settled.is_voter:
                 names.append(member.name)
     return tuple(names)
@@ -276,8 +274,8 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
         servers = []
         with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
             for installed in find_installed():
-                if peer_urls.intersection([*installed.server.peer_urls, *(url for _, url in installed.initial_peers)]):
-                    servers.append(KnownMember(name=installed.server.name, peer_urls=installed.server.peer_urls))
+                if peer_urls.intersection([*installed.peer_urls, *(url for _, url in installed.initial_peers)]):
+                    servers.append(KnownMember(name=installed.name, peer_urls=installed.peer_urls))
     members = list(map(_known, facts.members))
     return [
         server

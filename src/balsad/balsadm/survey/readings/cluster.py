@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Self
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.finding import Finding
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.cluster.progress_record import Setback
+    from balsad.balsadm.hosts.model.installation import Installation
+    from balsad.balsadm.hosts.model.servers import EtcdServer
     from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberFacts:
-    """A member's entry in the member list, its verdict, and its own status or the `error` that prevented one."""
+    """All that a survey knows about one member: its entry in the list, its verdict, its status and its host."""
 
     name: str
     id: str
@@ -67,6 +69,10 @@ class MemberFacts:
     is_zombie: bool = False
     """Whether it was removed from the cluster and is listed again."""
     host: HostEvidence = field(default_factory=HostEvidence)
+    installation: Installation | None = field(default=None, compare=False, repr=False)
+    """Its unit, container or pod, with the stored and the running settings. None if its host was not visited."""
+    diagnosis: MemberDiagnosis | None = None
+    """What its supervisor and its log say, if it does not serve."""
     foreign_server: ForeignServer | None = None
     """The server of another cluster that runs in its place, if it has never joined."""
     crashes: int = 0
@@ -96,6 +102,14 @@ class MemberFacts:
     metrics: Metrics | None = None
     clock: tuple[float, float] | None = None
     """Bounds of its clock minus this machine's monotonic clock; only comparable between members."""
+
+    @property
+    def server(self) -> EtcdServer | None:
+        """Its process, or else what would be started. None if its host has shown neither."""
+        return None if self.installation is None else self.installation.server
+
+    def with_evidence(self, **fields: Any) -> Self:
+        return replace(self, host=replace(self.host, **fields))
 
     @property
     def has_id(self) -> bool:
@@ -339,8 +353,6 @@ class Facts:
     """About the elections of Patroni that balsadm has closed."""
     host_findings: tuple[Finding, ...] = ()
     """What would block a repair on the members' hosts."""
-    diagnoses: tuple[MemberDiagnosis, ...] = ()
-    """What the hosts of unhealthy members say about them."""
     replica_findings: tuple[Finding, ...] = ()
     """How the replicas of a StatefulSet differ from the members."""
     missing_members: Finding | None = None
@@ -352,6 +364,15 @@ class Facts:
     sample: ClusterSample | None = None
     """The load of the last few seconds."""
     unread: tuple[Unread, ...] = ()
+
+    @property
+    def installations(self) -> dict[str, Installation]:
+        """By name, of the members whose hosts were visited."""
+        return {member.name: member.installation for member in self.members if member.installation is not None}
+
+    @property
+    def diagnoses(self) -> list[MemberDiagnosis]:
+        return [member.diagnosis for member in self.members if member.diagnosis is not None]
 
     @property
     def responding(self) -> list[MemberFacts]:

@@ -195,6 +195,8 @@ class HostEvidence:
     """The mark that a repair has left on its data, because the verification of its keys has failed."""
     lacks_log: bool = False
     """Whether its WAL is absent, rather than unreadable."""
+    db_index: int | None = None
+    """The last entry that the db file of a serving member has applied, if that was read."""
     waits_without_data: bool = False
     """Whether its process serves no port, and has no data yet. It is still asking its peers who the members are."""
     has_served: bool = False

@@ -140,9 +140,10 @@ def test_the_doctor_reports_an_open_peer_port_only_with_authentication(tmp_path,
     flags = {"trusted-ca-file": str(ca), "peer-trusted-ca-file": str(ca), "peer-cert-file": str(peer)}
     server = EtcdServer(name="m1", endpoints=(), flags=flags)
     installation = SimpleNamespace(name="m1", server=server, host=MemberHost(name="m1", peer_urls=(), data_dir=""))
-    visits, facts = {"m1": SimpleNamespace(installation=installation)}, replace(survey("up"), has_users=has_users)
+    facts = survey("up")
+    facts = replace(facts, has_users=has_users, members=(replace(facts.members[0], installation=installation),))
 
-    facts = with_peer_port_finding(facts, visits, SimpleNamespace(borrowed_from="m1"))
+    facts = with_peer_port_finding(facts, SimpleNamespace(borrowed_from="m1"))
 
     assert [finding.id for finding in diagnose(facts, ["peer-port-open"])] == expected
 

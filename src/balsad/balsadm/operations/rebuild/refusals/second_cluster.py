@@ -24,7 +24,6 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.local_clusters import InstalledMember
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -115,7 +114,7 @@ def _initial_cluster(installation: Installation) -> Membership:
     """Return the members that a server's `initial-cluster` setting names; none if its settings were not found."""
     if installation.server is None:
         return Membership()
-    peers = InstalledMember(installation.server, is_running=False).initial_peers
+    peers = installation.server.initial_peers
     return Membership(members=tuple(KnownMember(name=name, peer_urls=(url,)) for name, url in peers))
 
 
