@@ -74,9 +74,9 @@ class Console:
         self.flush()
         self._write_stderr(text, end=b"")
 
-    def error_from_thread(self, text: str) -> None:
+    def error_from_thread(self, text: str, end: bytes = b"\n") -> None:
         """A line on standard error. It leaves the buffer to the main thread."""
-        self._write_stderr(text)
+        self._write_stderr(text, end)
 
     def _write_stderr(self, text: str, end: bytes = b"\n") -> None:
         try:

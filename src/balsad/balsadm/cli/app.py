@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from importlib import import_module
 from typing import Final
 
@@ -15,7 +15,7 @@ from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.way_out import add_way_out
 from balsad.balsadm.commands import make_root
-from balsad.balsadm.commands.declaration import name_of
+from balsad.balsadm.commands.declaration import Subcommand, name_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.output.progress import showing_stages
@@ -29,6 +29,8 @@ from balsad.errors import RequestError
 
 FORMS: Final = ("simple", "json", "table")
 _REPAIRS: Final = ("recover", "restore")
+_OPERATION_GROUPS: Final = (*_REPAIRS, "member")
+"""Their commands also run operations that another command declares."""
 
 
 def run(console: Console, args: list[str]) -> int:
@@ -74,6 +76,7 @@ def _run_subcommand(context: Context) -> int:
             ATTENDANCE.of_command(context.output),
             context.reporting(),
             showing_stages(context.output.progress),
+            _showing_life(context),
             suppress(Done),
         ):
             context.check_arguments()
@@ -93,6 +96,14 @@ def _run_subcommand(context: Context) -> int:
         context.session.release_routes()
     context.output.finish()
     return context.output.code
+
+
+def _showing_life(context: Context) -> AbstractContextManager[None]:
+    """On a terminal, no part of an operation is silent for long: its survey, its plans, its steps or its last check."""
+    is_operation = isinstance(context.command, Subcommand) and bool(context.command.operations)
+    if context.output.is_live and (is_operation or context.name.partition(" ")[0] in _OPERATION_GROUPS):
+        return context.output.status_line.ticking(ATTENDANCE.clock)
+    return nullcontext()
 
 
 def _import_function(name: str) -> Callable[[Context], None]:

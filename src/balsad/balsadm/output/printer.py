@@ -31,11 +31,12 @@ from balsad.balsadm.base.next_command import (
 from balsad.balsadm.base.problem import FAILED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.output.columns import terminal_width, width
+from balsad.balsadm.output.columns import terminal_width
 from balsad.balsadm.output.failure import alternatives, way_out
-from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
+from balsad.balsadm.output.progress import ProgressMeter
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report, Steps, Table
+from balsad.balsadm.output.status_line import StatusLine
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
@@ -59,6 +60,7 @@ class SelectedCluster(Protocol):
 class _Page:
     """What a command has yet to print, and where it is. All repairs of one run share it."""
 
+    status_line: StatusLine
     plan: list[Item] = field(default_factory=list)
     cost: list[Item] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
@@ -74,8 +76,6 @@ class _Page:
     """The part of a report to which the last line belongs; empty before the first line."""
     printed: list[Item] = field(default_factory=list)
     """What is not to be repeated."""
-    has_status: bool = False
-    """Whether a status line is on the terminal, and must be erased before the next output."""
     slow_status: threading.Timer | None = None
     """The timer that logs the latest status if no other output follows in time."""
 
@@ -88,7 +88,7 @@ class Output:
         self.text = texts
         self.format = format
         self.is_verbose = False
-        self._page = _Page()
+        self._page = _Page(StatusLine(console, texts))
         self.code = 0
         self.result: dict[str, object] = {}
         self.findings: list[dict[str, object]] = []
@@ -176,6 +176,10 @@ class Output:
 
     def step_progress(self, count: int) -> StepProgress:
         return StepProgress(self, count)
+
+    @property
+    def status_line(self) -> StatusLine:
+        return self._page.status_line
 
     def outline_plan(self, outline: object) -> None:
         """Tell what the next plan does, apart from its member. Steps like the last plan's are not listed again."""
@@ -290,18 +294,15 @@ class Output:
         if not self.is_live and self.shows_details:
             self.note(text_id, **facts)
             return
-        line, cells = printable(redact(self.text(text_id, **facts)), keep=""), terminal_width()
-        if not self.is_live:
-            self.clear_status_line()
-            timer = self._page.slow_status = threading.Timer(TIMING.log_quiet_s, self.console.error_from_thread, [line])
-            timer.daemon = True
-            timer.start()
+        line = printable(redact(self.text(text_id, **facts)), keep="")
+        self.end_progress()
+        self.console.flush()
+        if self.is_live:
+            self.status_line.show(line)
             return
-        while width(line) >= cells:  # a line that has wrapped could not be erased
-            line = line[: min(len(line), cells) - 1]
-        self.clear_status_line()
-        self.console.write_error(CLEAR_LINE + line)
-        self._page.has_status = True
+        timer = self._page.slow_status = threading.Timer(TIMING.log_quiet_s, self.console.error_from_thread, [line])
+        timer.daemon = True
+        timer.start()
 
     def log(self, text: str) -> None:
         """`note` for text that is already translated."""
@@ -318,6 +319,7 @@ class Output:
     def muted(self) -> Iterator[None]:
         """For work that is repeated: nothing is printed, and its findings are dropped unless it fails."""
         output_format, count = self.format, len(self.findings)
+        self.status_line.resume()
         self.format, self._is_muted = "json", True
         try:
             yield
@@ -339,7 +341,7 @@ class Output:
 
         def draw(line: str) -> None:
             if meter in self._meters[-1:]:
-                self.console.write_error(line)
+                self.status_line.draw_meter(line)
 
         meter = ProgressMeter(label, total_bytes, self.text, draw if self.is_live else None)
         self.end_progress()
@@ -351,8 +353,9 @@ class Output:
             self._meters.remove(meter)
 
     def clear_status_line(self) -> None:
-        """Call it before anything else writes to the terminal."""
+        """Call it before anything else writes to the terminal. The line stays empty until the next output."""
         self.end_progress()
+        self.status_line.pause()
         self.console.flush()
 
     def _paint(self, text: str, color: Color | None) -> str:
@@ -369,9 +372,7 @@ class Output:
         """Erase the status line and the progress meter, and cancel a status that has not been logged yet."""
         if (timer := self._page.slow_status) is not None:
             timer.cancel()
-        if self._page.has_status:
-            self._page.has_status = False
-            self.console.write_error(CLEAR_LINE)
+        self.status_line.erase()
         for meter in self._meters[-1:]:
             meter.clear()
 

@@ -30,6 +30,7 @@ class StepProgress:
             self._output.note("recover.begins", number=number, step=step)
         elif self._output.is_live or not self._output.is_verbose:
             self._output.status("recover.running", number=number, count=self._count, step=step)
+            self._output.status_line.keep()
 
     def end(self, *, is_listed: bool = True) -> None:
         """`is_listed` is false for a step that gets no line with its duration."""
@@ -37,7 +38,9 @@ class StepProgress:
             self._output.say_detail(
                 "recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}"
             )
-            self._output.clear_status_line()
+            self._output.end_progress()
+            self._output.console.flush()
+        self._output.status_line.release()
         self._step = ""
 
     @contextmanager
@@ -47,5 +50,6 @@ class StepProgress:
         try:
             yield
         finally:
+            self._output.status_line.release()
             if self._step and self._has_shown_plan:
                 self._output.show_failure([Note("recover.stopped-at", {"number": self._number, "step": self._step})])
