@@ -24,6 +24,10 @@ LABELS: Final = {
     "quorum-rebooted": "`recover quorum`, rebooted survivor",
     "quorum-outage-rebooted": "`recover`, rebooted survivor",
     "backup": "`backup run`",
+    "healthy": "`recover`, healthy cluster",
+    "restore-serving": "`restore` of a serving cluster",
+    "space": "`recover space`",
+    "upgrade": "`upgrade` and `--finalize`",
 }
 
 

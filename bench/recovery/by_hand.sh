@@ -39,6 +39,38 @@ restore() {
     for job in $jobs; do wait "$job"; done
 }
 
+# FILE, over a cluster that serves.
+replace() {
+    jobs=
+    for address in $ADDRESSES; do
+        on "$address" "systemctl stop etcd" &
+        jobs="$jobs $!"
+    done
+    for job in $jobs; do wait "$job"; done
+    restore "$1"
+}
+
+check() {
+    ctl endpoint health --cluster
+    ctl endpoint status --cluster
+    ctl alarm list
+}
+
+space() {
+    ctl compact --physical "$(ctl endpoint status -w fields | awk '$1 == "\"Revision\"" { print $3 }')"
+    ctl defrag --cluster
+    ctl alarm disarm
+}
+
+# DIRECTORY of the new release, which all hosts have.
+upgrade() {
+    ctl snapshot save snapshot.db
+    for address in $ADDRESSES; do
+        on "$address" "ln -sf $1/etcd /usr/local/bin; systemctl restart etcd"
+        until ctl endpoint health --cluster; do sleep 0.2; done
+    done
+}
+
 # Restarts m1 with --force-new-cluster, and adds the others again.
 quorum() {
     on "${ADDRESSES%% *}" "systemctl stop etcd; echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd.env

@@ -4,6 +4,7 @@ Both repair the same failure of three members of real etcd on systemd hosts. The
 without any setup, and reach the others over real ssh. The clock stops when every affected member serves the last key;
 for a backup, when the command ends. The first write is timed too. Each result is printed as soon as it is known: as a
 line of JSON on standard output, and as text on standard error.
+The data has values of 10 kB, or with --keys small ones with history and leases. --rtt-ms separates the hosts.
 It needs root, systemd and sshd. With --pods, the members are those of a StatefulSet instead (pods.py).
 """
 
@@ -18,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -31,8 +32,9 @@ from bench.recovery import pods as recovery_pods
 from bench.recovery.copies import measure_copies
 from bench.recovery.cost import Cost, measure_command, print_result
 from bench.recovery.site import DATA_DIR, Site, accepts_write_at, open_site, put_keys, serves_at, write_snapshot
+from bench.recovery.small_keys import KEY_BYTES, put_small_keys, write_small_keys
 from tests.kit.hosts.systemd_hosts import SystemdHost
-from tests.kit.judges import find, newest
+from tests.kit.judges import LINES, find, newest
 from tests.kit.processes import sandbox
 
 _REBOOTED_ROWS: Final = ("quorum-rebooted", "quorum-outage-rebooted")
@@ -40,6 +42,7 @@ _REBOOTED_ROWS: Final = ("quorum-rebooted", "quorum-outage-rebooted")
 ROWS: Final = (
     *("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage"),
     *_REBOOTED_ROWS,
+    *("healthy", "restore-serving", "space", "upgrade"),
 )
 """In the order in which they run."""
 _RECOVER_ROWS: Final = {
@@ -62,13 +65,19 @@ class Benchmark:
     """One run of the rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
 
     def __init__(
-        self, site: Site, balsadm: Sequence[str], snapshot: Path, *, host: SystemdHost | None, logged_bytes: int
+        self,
+        site: Site,
+        balsadm: Sequence[str],
+        snapshot: Path,
+        *,
+        host: SystemdHost | None,
+        fill: Callable[[str], None] | None,
     ) -> None:
         """The commands run on `host`, or else on a machine without a member.
 
-        `logged_bytes` are written through the API before each lost majority, on top of the snapshot.
+        `fill` writes through the API at an address, on top of the snapshot, before each row of a lost majority.
         """
-        self._host, self._logged_bytes = host, logged_bytes
+        self._host, self._fill = host, fill
         self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
         self._work, self._target = site.files / "operator", site.files / "target"
         self._has_backup = self._reboots_survivor = False
@@ -86,28 +95,86 @@ class Benchmark:
         if row in _RECOVER_ROWS:
             procedure, survivors, arguments = _RECOVER_ROWS[row]
             lost = hosts[survivors:]
-            if self._logged_bytes:
+            if self._fill is not None:
                 self._by_hand(hosts, "restore", str(self._snapshot))
-                put_keys(hosts[0].address, self._logged_bytes)
+                self._fill(hosts[0].address)
             # `recover --yes` does not accept that writes may be lost, so the bare command is confirmed at its prompt.
             # That asks for the cluster's name, if it has one.
             typed = "prod\n" if self._host is None else "yes\n"
             return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed=typed)
+        if row == "healthy":
+            return self._by_hand((), "check"), self._with_balsadm((), "recover")
+        if row == "restore-serving":
+            return self._restore_serving()
+        if row == "space":
+            return self._free_space()
+        if row == "upgrade":
+            return self._upgrade()
         if row == "restore-file":
             return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
         if not self._has_backup:
             self._with_balsadm((), "backup", "run", target)
         return self._restore_by_hand, self._with_balsadm(hosts, "restore", "latest", target, "--yes")
 
-    def _by_hand(self, lost: Sequence[SystemdHost], *arguments: str) -> Cost:
-        self._clean()
-        return self._time(["sh", str(ROOT / "bench/recovery/by_hand.sh"), *arguments], lost)
+    def _restore_serving(self) -> tuple[Cost, Cost]:
+        """Undo a deletion. balsadm has to compare all keys, to state what is lost."""
+        self._site.delete_keys()
+        by_hand = self._by_hand((), "replace", str(self._snapshot), serves=self._all_serve)
+        self._site.delete_keys()
+        return by_hand, self._with_balsadm((), "restore", str(self._snapshot), "--yes", serves=self._all_serve)
 
-    def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str, typed: str = "") -> Cost:
+    def _free_space(self) -> tuple[Cost, Cost]:
+        writes = partial(accepts_write_at, self._site.hosts[0].address)
+        self._start_over()
+        self._site.raise_space_alarm()
+        by_hand = self._by_hand((), "space", serves=writes)
+        self._start_over()
+        self._site.raise_space_alarm()
+        return by_hand, self._with_balsadm((), "recover", "space", "--yes", "--accept-risk", serves=writes)
+
+    def _upgrade(self) -> tuple[Cost, Cost]:
+        """From the series before the measured one. Neither side observes the first member for a while."""
+        site, new = self._site, self._site.etcd
+        if (old := find(LINES[LINES.index(new.name.rpartition(".")[0]) - 1], "etcd")) is None:
+            raise LoadError("the row upgrade needs the previous series of etcd; run `make etcds`")
+        self._start_over(Path(old).parent)
+        by_hand = self._by_hand((), "upgrade", str(new))
+        self._start_over(Path(old).parent)
+        upgrade = shlex.join([*self._balsadm, "upgrade", "--yes", "--observe=0s"])
+        ours = self._run_balsadm(["sh", "-c", f"{upgrade} --to {new}/etcd && {upgrade} --finalize"], ())
+        self._start_over(site.etcd)
+        return by_hand, ours
+
+    def _start_over(self, etcd: Path | None = None) -> None:
+        """Restore the snapshot; with `etcd`, on that release."""
+        if etcd is not None:
+            self._site.install(etcd)
+        self._by_hand(self._site.hosts, "restore", str(self._snapshot))
+        time.sleep(_CONNECTED_S)
+
+    def _all_serve(self) -> bool:
+        return all(serves_at(host.address) for host in self._site.hosts)
+
+    def _by_hand(self, lost: Sequence[SystemdHost], *arguments: str, serves: Callable[[], bool] | None = None) -> Cost:
+        self._clean()
+        return self._time(["sh", str(ROOT / "bench/recovery/by_hand.sh"), *arguments], lost, serves=serves)
+
+    def _with_balsadm(
+        self, lost: Sequence[SystemdHost], *arguments: str, typed: str = "", serves: Callable[[], bool] | None = None
+    ) -> Cost:
+        return self._run_balsadm([*self._balsadm, *arguments], lost, typed, serves)
+
+    def _run_balsadm(
+        self,
+        command: Sequence[str],
+        lost: Sequence[SystemdHost],
+        typed: str = "",
+        serves: Callable[[], bool] | None = None,
+    ) -> Cost:
         self._clean()
         if self._host is None:
             self._describe_cluster()
-        return self._time([*self._balsadm, *arguments], lost, typed)
+        return self._time(command, lost, typed, serves)
 
     def _describe_cluster(self) -> None:
         """Write a cluster file, and let balsadm record the members, as any earlier command would have."""
@@ -134,7 +201,14 @@ class Benchmark:
             "DATA_DIR": DATA_DIR,
         }
 
-    def _time(self, command: Sequence[str], lost: Sequence[SystemdHost], typed: str = "") -> Cost:
+    def _time(
+        self,
+        command: Sequence[str],
+        lost: Sequence[SystemdHost],
+        typed: str = "",
+        serves: Callable[[], bool] | None = None,
+    ) -> Cost:
+        """`serves` stops the clock if no member is lost. Without it, the end of the command does."""
         if len(lost) == 1:
             time.sleep(_CONNECTED_S)
         self._site.erase(lost)
@@ -144,7 +218,7 @@ class Benchmark:
             time.sleep(_NOTICED_S)
         # A read that waits at a survivor would delay its stop, so the lost members are asked first.
         affected = self._site.hosts[::-1] if len(lost) > 1 else lost
-        has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
+        has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else serves
         log = self._site.directory.parent / "commands.log"
         writes = partial(accepts_write_at, self._site.hosts[0].address) if len(lost) > 1 else None
         environment = self._environment()
@@ -158,24 +232,41 @@ def _etcd(options: argparse.Namespace) -> str | None:
     return find("3.5", "etcd") if options.long_wal else newest("etcd")
 
 
+def _write_data(options: argparse.Namespace, snapshot: Path) -> Callable[[str], None] | None:
+    """Write the snapshot. With --long-wal it is empty, and the result writes the data through the API."""
+    size_bytes = int(options.gib[0] * 2**30)
+    if options.long_wal:
+        write_snapshot(snapshot, 0)
+        if options.keys:
+            return partial(put_small_keys, count=options.keys[0])
+        return partial(put_keys, size_bytes=size_bytes)
+    if options.keys:
+        write_small_keys(snapshot, options.keys[0])
+    else:
+        write_snapshot(snapshot, size_bytes)
+    return None
+
+
 def _run_size(options: argparse.Namespace) -> None:
     """Inside the sandbox. Raises LoadError."""
     (gib,), directory, etcd = options.gib, Path(options.inside), Path(_etcd(options) or "").parent
     os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
-    with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
+    with open_site(directory, etcd, max(2 << 30, int(gib * 2**31)), options.rtt_ms / 1000) as site:
         if options.copies:
             measure_copies(site, shlex.split(options.balsadm), gib)
             return
-        logged_bytes = int(gib * 2**30) if options.long_wal else 0
         snapshot, host = site.files / "snapshot.db", None if options.other_host else site.hosts[0]
-        write_snapshot(snapshot, int(gib * 2**30) - logged_bytes)
-        build = options.build
+        fill, build = _write_data(options, snapshot), options.build
+        if options.keys:
+            build += f", {options.keys[0]:,} small keys"
+        if options.rtt_ms:
+            build += f", {options.rtt_ms} ms between hosts"
         if options.long_wal:
             build += ", with as much WAL"
         if options.other_host:
             build += ", from another host"
         for _ in range(options.runs):
-            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot, host=host, logged_bytes=logged_bytes)
+            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot, host=host, fill=fill)
             for row in (row for row in ROWS if row in (options.row or ROWS)):
                 print_result(row, gib, build, etcd.name, *benchmark.measure(row))
 
@@ -191,6 +282,8 @@ def _run_in_pods(options: argparse.Namespace) -> None:
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
     parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.6)")
+    parser.add_argument("--keys", type=int, action="append", help="instead of --gib, this many small keys; repeatable")
+    parser.add_argument("--rtt-ms", type=int, default=0, help="the round-trip time between two hosts (default: 0)")
     parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
     parser.add_argument("--copies", action="store_true", help="instead, the check and the comparison of old copies")
     parser.add_argument(
@@ -207,6 +300,12 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.runs < 1 or (options.runs > 1 and (options.pods or options.copies)):
         parser.error("--runs must be at least 1, and cannot be combined with --pods or --copies")
+    if (options.keys or options.rtt_ms) and (options.pods or options.copies):
+        parser.error("--keys and --rtt-ms cannot be combined with --pods or --copies")
+    if options.keys and options.gib and options.inside is None:
+        parser.error("--keys cannot be combined with --gib")
+    if options.rtt_ms < 0 or min(options.keys or [1]) < 1:
+        parser.error("--keys must be at least 1, and --rtt-ms at least 0")
     if options.long_wal:
         options.row = options.row or ["quorum", "quorum-outage"]
         if options.pods or options.copies or not set(options.row) <= {"quorum", "quorum-outage"}:
@@ -221,12 +320,14 @@ def _run(options: argparse.Namespace) -> int:
     if options.balsadm is None and options.build not in (COMPILED, UNCOMPILED):
         raise LoadError(f"--build {options.build} needs --balsadm")
     balsadm = options.balsadm or shlex.join([*contenders.balsad(options.build).program.command[:-2], "-c", _MAIN])
-    for gib in options.gib or ((1.0,) if options.pods else (0.6,)):
+    sizes = [(float(f"{keys * KEY_BYTES / 2**30:.1g}"), keys) for keys in options.keys or ()]
+    for gib, keys in sizes or [(gib, 0) for gib in options.gib or ((1.0,) if options.pods else (0.6,))]:
         with tempfile.TemporaryDirectory(prefix="recovery-", dir=options.directory) as directory:
             site, log = Path(directory, "site").absolute(), Path(directory, "commands.log")
             site.mkdir()
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
             flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
+            flags += [f"--rtt-ms={options.rtt_ms}", *([f"--keys={keys}"] if keys else [])]
             flags += ["--long-wal"] if options.long_wal else []
             flags += ["--other-host"] if options.other_host else []
             flags += ["--copies"] if options.copies else [f"--runs={options.runs}"]

@@ -21,12 +21,14 @@ from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from balsad.balsadm.history.opening.verifier import trim
 from balsad.client import Client
+from bench.loads.connection import LoadError
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes.large_store import key_of, write_db
 
@@ -67,6 +69,9 @@ class _Host(SystemdHost):
 class Site:
     hosts: Sequence[SystemdHost]
     directory: Path
+    etcd: Path
+    """The directory of the measured release."""
+    quota_bytes: int
 
     @property
     def initial_cluster(self) -> str:
@@ -76,6 +81,44 @@ class Site:
     def files(self) -> Path:
         """A directory on the real disk that has the same path on all machines."""
         return self.directory / "files"
+
+    def install(self, etcd: Path) -> None:
+        """Give all hosts the release in this directory, and their original unit and settings."""
+        for host in self.hosts:
+            client, peer = f"http://{host.address}:2379", f"http://{host.address}:2380"
+            settings = {
+                "NAME": host.name,
+                "DATA_DIR": DATA_DIR,
+                "LISTEN_CLIENT_URLS": client,
+                "ADVERTISE_CLIENT_URLS": client,
+                "LISTEN_PEER_URLS": peer,
+                "INITIAL_ADVERTISE_PEER_URLS": peer,
+                "INITIAL_CLUSTER": self.initial_cluster,
+                "QUOTA_BACKEND_BYTES": self.quota_bytes,
+            }
+            host.write("/etc/etcd.env", "".join(f"ETCD_{name}={value}\n" for name, value in settings.items()))
+            host.write("/etc/systemd/system/etcd.service", _UNIT)
+            host.run(
+                f"rm -rf /etc/systemd/system/etcd.service.d; ln -sf {etcd}/etcd {etcd}/etcdutl /usr/local/bin"
+                " && systemctl daemon-reload"
+            )
+
+    def delete_keys(self) -> None:
+        """Delete a quarter of the keys, and `LAST_KEY`. They are adjacent."""
+        keys = {"key": b64encode(LAST_KEY).decode(), "range_end": b64encode(b"/registry/pods0").decode()}
+        self._post("kv/deleterange", keys)
+
+    def raise_space_alarm(self) -> None:
+        member_id = self._post("maintenance/status", {})["header"]["member_id"]
+        self._post("maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member_id})
+
+    def _post(self, path: str, request: object) -> Any:
+        with closing(HTTPConnection(self.hosts[0].address, 2379, timeout=120)) as connection:
+            connection.request("POST", f"/v3/{path}", json.dumps(request))
+            response = connection.getresponse()
+            if response.status != HTTPStatus.OK:
+                raise LoadError(f"{path} has failed: {response.read().decode(errors='replace')}")
+            return json.load(response)
 
     def erase(self, hosts: Sequence[SystemdHost]) -> None:
         """The members die, and their disks are replaced."""
@@ -149,13 +192,18 @@ def write_keys(path: Path, count: int, value_bytes_max: int) -> None:
         yield LAST_KEY, b"1"
 
     write_db(path, changes())
+    seal(path)
+
+
+def seal(path: Path) -> None:
+    """Make a snapshot of a db file."""
     trim(str(path))
     with path.open("r+b") as file:
         file.write(hashlib.file_digest(file, "sha256").digest())
 
 
 @contextmanager
-def open_site(directory: Path, etcd: Path, quota_bytes: int) -> Iterator[Site]:
+def open_site(directory: Path, etcd: Path, quota_bytes: int, rtt_s: float = 0.0) -> Iterator[Site]:
     """`etcd` is the directory of a release. The members have no data yet."""
     keys, files = directory / "keys", directory / "files"
     keys.mkdir()
@@ -165,26 +213,12 @@ def open_site(directory: Path, etcd: Path, quota_bytes: int) -> Iterator[Site]:
     (keys / "known_hosts").write_text(f"10.0.0.* {(keys / 'host.pub').read_text()}")
     (keys / "ssh_config").write_text(_SSH.format(keys=keys))
     (keys / "sshd_config").write_text(_SSHD.format(keys=keys))
-    with systemd_hosts(directory, [*map(str, (keys, files, directory / "bin", etcd))], kind=_Host) as hosts:
-        site = Site(hosts, directory)
+    mounts = [*map(str, (keys, files, directory / "bin", etcd))]
+    with systemd_hosts(directory, mounts, kind=_Host, rtt_s=rtt_s) as hosts:
+        site = Site(hosts, directory, etcd, quota_bytes)
         for host in hosts:
-            client, peer = f"http://{host.address}:2379", f"http://{host.address}:2380"
-            settings = {
-                "NAME": host.name,
-                "DATA_DIR": DATA_DIR,
-                "LISTEN_CLIENT_URLS": client,
-                "ADVERTISE_CLIENT_URLS": client,
-                "LISTEN_PEER_URLS": peer,
-                "INITIAL_ADVERTISE_PEER_URLS": peer,
-                "INITIAL_CLUSTER": site.initial_cluster,
-                "QUOTA_BACKEND_BYTES": quota_bytes,
-            }
-            host.write("/etc/etcd.env", "".join(f"ETCD_{name}={value}\n" for name, value in settings.items()))
-            host.write("/etc/systemd/system/etcd.service", _UNIT)
             # The operator's own profile would slow down each login.
-            host.run(
-                f"rm -f /root/.bashrc; mkdir -p /run/sshd {DATA_DIR}; ln -sf {etcd}/etcd {etcd}/etcdutl /usr/local/bin"
-                f" && systemctl daemon-reload && /usr/sbin/sshd -f {keys}/sshd_config"
-            )
+            host.run(f"rm -f /root/.bashrc; mkdir -p /run/sshd {DATA_DIR} && /usr/sbin/sshd -f {keys}/sshd_config")
+        site.install(etcd)
         os.sync()
         yield site

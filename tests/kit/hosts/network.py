@@ -23,6 +23,7 @@ from tests.kit.waiting import TIMEOUT_S
 
 SUBNET = "10.99.0"
 FRAME_BYTES_MAX = 65536
+LARGE_MTU = 32000
 
 # Of linux/if_tun.h.
 TUNSETIFF = 0x400454CA
@@ -43,16 +44,24 @@ def command(*words: str) -> None:
 class Network:
     """The namespaces `names`, with links that can be slowed when `slow_s` is not None.
 
-    Their addresses are those of `subnet` from `first` on; 254 is the clients'.
+    Their addresses are those of `subnet` from `first` on; 254 is the clients'. `is_long_distance` makes the delay
+    constant, and the frames so large that the relay does not limit transfers.
     """
 
     def __init__(
-        self, names: Iterable[str], *, slow_s: float | None = None, subnet: str = SUBNET, first: int = 1
+        self,
+        names: Iterable[str],
+        *,
+        slow_s: float | None = None,
+        subnet: str = SUBNET,
+        first: int = 1,
+        is_long_distance: bool = False,
     ) -> None:
         self.addresses: dict[str, str] = {}
         self._subnet = subnet
         self._first = first
-        self._relay = _Relay(slow_s) if slow_s is not None else None
+        self._relay = None if slow_s is None else _Relay(slow_s, jitter=0.0 if is_long_distance else 0.5)
+        self._is_long_distance = is_long_distance
         command("mount", "-t", "tmpfs", "tmpfs", "/run")
         command("ip", "link", "set", "lo", "up")
         command("ip", "link", "add", "bridge0", "type", "bridge")
@@ -71,6 +80,9 @@ class Network:
             self._relay.link(f"far-{name}", f"near-{name}")
         else:
             command("ip", "link", "add", f"far-{name}", "type", "veth", "peer", "name", f"near-{name}")
+        if self._is_long_distance:
+            for end in ("near", "far"):
+                command("ip", "link", "set", f"{end}-{name}", "mtu", str(LARGE_MTU))
         command("ip", "link", "set", f"near-{name}", "netns", name)
         command("ip", "link", "set", f"far-{name}", "master", "bridge0", "up")
         self.inside(name, "ip", "address", "add", f"{address}/24", "dev", f"near-{name}")
@@ -150,8 +162,9 @@ class _Relay:
     Frames of one direction keep their order.
     """
 
-    def __init__(self, delay_s: float) -> None:
+    def __init__(self, delay_s: float, jitter: float = 0.5) -> None:
         self.delay_s = delay_s
+        self._jitter = jitter
         self._pairs: list[tuple[int, int]] = []
         self._chance = random.Random(1)
 
@@ -183,7 +196,7 @@ class _Relay:
                     if not delay_s and not waiting:
                         _write(target, frame)
                         continue
-                    due = time.monotonic() + delay_s * self._chance.uniform(0.5, 1.5)
+                    due = time.monotonic() + delay_s * self._chance.uniform(1 - self._jitter, 1 + self._jitter)
                     due_last[target] = due = max(due, due_last.get(target, 0.0))
                     count += 1
                     heapq.heappush(waiting, (due, count, target, frame))

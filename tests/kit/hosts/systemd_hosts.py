@@ -204,13 +204,19 @@ def _hidden_programs() -> set[str]:
 
 @contextlib.contextmanager
 def systemd_hosts(
-    directory: Path, mounts: Sequence[str] = (), count: int = 3, kind: type[SystemdHost] = SystemdHost
+    directory: Path,
+    mounts: Sequence[str] = (),
+    count: int = 3,
+    kind: type[SystemdHost] = SystemdHost,
+    rtt_s: float = 0.0,
 ) -> Iterator[list[SystemdHost]]:
     """Start hosts, and put an `ssh` that reaches them first on the PATH. They share the `mounts`.
 
-    A failure in the block saves their logs in `directory`.
+    A failure in the block saves their logs in `directory`. `rtt_s` is the round-trip time between two hosts.
     """
-    network = Network([f"m{number}" for number in range(1, count + 1)], subnet="10.0.0", first=31)
+    names = [f"m{number}" for number in range(1, count + 1)]
+    link_s = rtt_s / 4 if rtt_s else None  # a round trip passes the links of both hosts twice
+    network = Network(names, slow_s=link_s, subnet="10.0.0", first=31, is_long_distance=bool(rtt_s))
     (directory / "bin").mkdir()
     (directory / "bin" / "ssh").write_text(kind.SSH.format(directory=directory))
     (directory / "bin" / "ssh").chmod(0o755)
