@@ -181,11 +181,23 @@ def read_change(data: bytes, at: int, end: int) -> Change:
     return Change(revision, is_deletion, lease, start, key_start, key_end, stop)
 
 
-def fields(data: bytes) -> Iterator[tuple[int, int, int]]:
-    """The tag, start and end of each field; for a varint, its value twice. Raises SegmentError."""
+def fields(data: bytes, *, with_events: bool = True) -> Iterator[tuple[int, int, int]]:
+    """The tag, start and end of each field; for a varint, its value twice. Raises SegmentError.
+
+    Without `with_events`, most events are skipped.
+    """
     at, end = 0, len(data)
     try:
         while at < end:
+            if data[at] == EVENT:  # Nearly all fields are, with a size of one or two bytes.
+                size, start = data[at + 1], at + 2
+                if size > 127:
+                    size, start = size - 128 + (data[start] << 7), start + 1
+                if data[start - 1] < 128 and start + size <= end:
+                    at = start + size
+                    if with_events:
+                        yield EVENT, start, at
+                    continue
             tag, at = read_uvarint(data, at)
             # The low three bits are protobuf's wire type: 2 has a length and bytes, and 0 is a varint.
             if tag & 7 == 2:
@@ -230,7 +242,7 @@ def whole_changes(segment: Segment, data: bytes) -> Iterator[Change]:
 def moments(data: bytes) -> list[Moment]:
     """The times of revisions, in order. Raises SegmentError."""
     recorded = []
-    for tag, start, end in fields(data):
+    for tag, start, end in fields(data, with_events=False):
         if tag == _MOMENT:
             numbers = _numbers(data[start:end])
             recorded.append(Moment(numbers.get(1, 0), numbers.get(2, 0), numbers.get(3, 0)))
@@ -240,7 +252,7 @@ def moments(data: bytes) -> list[Moment]:
 def lease_ttls(data: bytes) -> dict[int, int]:
     """Granted TTLs by lease. Raises SegmentError."""
     ttls = {}
-    for tag, start, end in fields(data):
+    for tag, start, end in fields(data, with_events=False):
         if tag == _LEASE:
             numbers = _numbers(data[start:end])
             ttls[to_int64(numbers.get(1, 0))] = numbers.get(2, 0)
@@ -249,7 +261,7 @@ def lease_ttls(data: bytes) -> dict[int, int]:
 
 def lease_lists(data: bytes) -> Iterator[LeaseList]:
     """Yield the lease lists of a segment, in order. Raises SegmentError."""
-    for tag, start, end in fields(data):
+    for tag, start, end in fields(data, with_events=False):
         if tag == _LEASE_LIST:
             body = data[start:end]
             numbers = _numbers(body)

@@ -25,8 +25,10 @@ from balsad.balsadm.backup.verification.lease_recovery import NearestLists, choo
 from balsad.balsadm.backup.verification.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.output.progress import stage
 from balsad.base.go.errors import reason
 from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
+from balsad.server.mvcc.revision import TOMBSTONE, UNDERSCORE, pack_revision, pack_tombstone
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.scan_disk import ScratchDisk
 from balsad.server.storage import schema
@@ -163,36 +165,37 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
     last = chain.base.revision
     rows = backend.pending_of(schema.KEY)
     size = 0
-    for segment, data in store.read_all(chain.segments):
-        # Segments may overlap, so the revisions up to `added_until` are skipped.
-        revision, place, added_until = 0, 0, last
-        try:
-            ttls.update(lease_ttls(data))
-            for change in whole_changes(segment, data):
-                if change.revision <= added_until:
-                    continue
-                if change.revision > chain.revision:
-                    break
-                place = place + 1 if change.revision == revision else 0
-                revision = change.revision
-                key = data[change.key_start : change.key_end]
-                name = schema.encode_revision(revision, place)
-                if change.is_deletion:
-                    rows[name + b"t"] = data[change.start : change.key_end]
-                else:
-                    rows[name] = data[change.start : change.end]
-                if change.lease:
-                    leased[key] = change.lease
-                elif leased:
-                    leased.pop(key, None)
-                built.rows += 1
-                size += change.end - change.start
-                if size > _BYTES_AT_ONCE or len(rows) >= _ROWS_AT_ONCE:
-                    backend.commit()
-                    rows, size = backend.pending_of(schema.KEY), 0
-        except SegmentError as error:
-            raise store.damaged(segment, error) from error
-        last = segment.last
+    with stage("progress.replay", 0) as advance:
+        for segment, data in store.read_all(chain.segments):
+            # Segments may overlap, so the revisions up to `added_until` are skipped.
+            revision, place, added_until = 0, 0, last
+            try:
+                ttls.update(lease_ttls(data))
+                for changed_at, is_deletion, lease, start, key_start, key_end, end in whole_changes(segment, data):
+                    if changed_at <= added_until:
+                        continue
+                    if changed_at > chain.revision:
+                        break
+                    place = place + 1 if changed_at == revision else 0
+                    revision = changed_at
+                    if is_deletion:
+                        rows[pack_tombstone(revision, UNDERSCORE, place, TOMBSTONE)] = data[start:key_end]
+                    else:
+                        rows[pack_revision(revision, UNDERSCORE, place)] = data[start:end]
+                    if lease:
+                        leased[data[key_start:key_end]] = lease
+                    elif leased:
+                        leased.pop(data[key_start:key_end], None)
+                    size += end - start
+                    if size > _BYTES_AT_ONCE or len(rows) >= _ROWS_AT_ONCE:
+                        built.rows += len(rows)
+                        backend.commit()
+                        advance(size)
+                        rows, size = backend.pending_of(schema.KEY), 0
+            except SegmentError as error:
+                raise store.damaged(segment, error) from error
+            last = segment.last
+    built.rows += len(rows)
     _add_leases(backend, built, set(leased.values()), ttls)
     return built
 

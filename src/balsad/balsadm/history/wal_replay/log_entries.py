@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import closing
+from itertools import chain
 from typing import Final
 
 from google.protobuf.json_format import MessageToDict
@@ -52,9 +53,17 @@ def operation_of(request: InternalRaftRequest) -> str:
 
 def written_keys(request: InternalRaftRequest) -> list[bytes]:
     """The keys that a request may put or delete; of a range, its start."""
+    return list(dict.fromkeys(_written_keys(request)))
+
+
+def may_write_keys(request: InternalRaftRequest) -> bool:
+    """Whether it has `written_keys`. It stops at the first."""
+    return any(_written_keys(request))
+
+
+def _written_keys(request: InternalRaftRequest) -> Iterator[bytes]:
     # Protobuf returns an empty key for each operation that the request does not have. Those are filtered out.
-    keys = [request.put.key, request.delete_range.key, *_txn_keys(request.txn)]
-    return list(dict.fromkeys(filter(None, keys)))
+    return filter(None, chain((request.put.key, request.delete_range.key), _txn_keys(request.txn)))
 
 
 def possible_puts(txn: TxnRequest) -> list[PutRequest]:
@@ -78,12 +87,15 @@ def _txn_keys(txn: TxnRequest) -> Iterator[bytes]:
 
 def _operations(txn: TxnRequest) -> Iterator[RequestOp]:
     """Yield the operations of both branches in order, each nested txn followed by its own. It uses no recursion."""
-    remaining = [*txn.success, *txn.failure][::-1]
-    while remaining:
-        operation = remaining.pop()
-        yield operation
-        if operation.HasField("request_txn"):
-            remaining += [*operation.request_txn.success, *operation.request_txn.failure][::-1]
+    levels = [chain(txn.success, txn.failure)]
+    while levels:
+        for operation in levels[-1]:
+            yield operation
+            if operation.HasField("request_txn"):
+                levels.append(chain(operation.request_txn.success, operation.request_txn.failure))
+                break
+        else:
+            levels.pop()
 
 
 def export_entries(entries: Iterable[Entry], path: str) -> None:

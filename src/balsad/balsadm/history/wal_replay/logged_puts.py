@@ -16,7 +16,8 @@ from __future__ import annotations
 import os
 import re
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import IO, Final, NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -57,12 +58,23 @@ class LoggedPut(NamedTuple):
 
 def fingerprint(key: bytes, value: bytes) -> bytes:
     """Return the first four fields of the record that a put of this key and value has."""
-    return _FINGERPRINT.pack(crc32c(key), len(key), len(value), crc32c(value))
+    return fingerprints([key], [value])[0]
+
+
+def fingerprints(keys: Sequence[bytes], values: Sequence[bytes]) -> list[bytes]:
+    """`fingerprint` for many puts. It loops in C."""
+    return list(map(_FINGERPRINT.pack, map(crc32c, keys), map(len, keys), map(len, values), map(crc32c, values)))
 
 
 def kept_value_fingerprint(key: bytes) -> bytes:
     """Return the fingerprint of a put with `ignore_value`, which changes only the lease."""
     return _FINGERPRINT.pack(crc32c(key), len(key), _KEPT_VALUE, 0)
+
+
+@lru_cache(maxsize=128)
+def _first_fields(count: int) -> struct.Struct:
+    """Reads the fingerprints of this many records."""
+    return struct.Struct(f"{_FINGERPRINT.size}s{_RECORD.size - _FINGERPRINT.size}x" * count)
 
 
 class LoggedPuts:
@@ -136,14 +148,16 @@ class LoggedPuts:
             if request.HasField("auth_disable") or request.alarm.action != AlarmRequest.GET:
                 self.may_reject_until = index
             return
+        records = []
         for put in puts:
             key, value = put.key, put.value
             # `mark` is the record's last field: twice the index, plus 1 for an unconditional put.
             size, mark = len(value), 2 * index + (is_unconditional and not (put.lease or put.ignore_lease))
             if not size and put.ignore_value:
                 size, mark, self.has_kept_values = _KEPT_VALUE, 2 * index, True
-            self._file.write(_RECORD.pack(crc32c(key), len(key), size, crc32c(value), mark))
-            self.count += 1
+            records.append(_RECORD.pack(crc32c(key), len(key), size, crc32c(value), mark))
+        self._file.write(b"".join(records))
+        self.count += len(records)
 
     def _truncate(self, count: int) -> None:
         self._file.truncate(self._file.seek(count * _RECORD.size))
@@ -165,6 +179,15 @@ class LoggedPuts:
     def count_until(self, index: int) -> int:
         """The number of puts in the entries up to this one."""
         return next((put.position + 1 for put in self.before(self.count) if put.entry_index <= index), 0)
+
+    def ends_with(self, wanted: Sequence[bytes], end: int) -> bool:
+        """Whether the puts just before the position `end` have exactly these fingerprints, in this order."""
+        start = end - len(wanted)
+        if start < 0:
+            return False
+        self._file.flush()
+        records = os.pread(self._file.fileno(), len(wanted) * _RECORD.size, start * _RECORD.size)
+        return _first_fields(len(wanted)).unpack(records) == tuple(wanted)
 
     def find(self, pattern: bytes, start: int, end: int, offset: int = 0) -> int:
         """The last position in `range(start, end)` whose fingerprint has `pattern` at `offset`; -1 if there is none."""

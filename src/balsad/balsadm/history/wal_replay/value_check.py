@@ -19,6 +19,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import compress
+from operator import attrgetter
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -28,7 +30,7 @@ from balsad.balsadm.history.wal_replay.logged_puts import (
     SAME_VALUE,
     LoggedPut,
     LoggedPuts,
-    fingerprint,
+    fingerprints,
     kept_value_fingerprint,
 )
 from balsad.server.offline.db_file import compacted_revision
@@ -42,6 +44,7 @@ _MATCHES_FOR_PROOF: Final = 8
 """This many older matches prove that the log covers a row. Fewer could be old rows that happen to equal failed puts."""
 _FLAGS_AT: Final = 8
 """The offset of the page type in a bbolt page."""
+_KEY_VALUE_VERSION: Final = attrgetter("key", "value", "version")
 _MISSES_MAX: Final = 64
 """After this many misses without a successful put of their key, and no match, the rest is older than the log."""
 
@@ -93,8 +96,13 @@ class _Comparison:
         may_reject = any(readable_rows(view, schema.ALARM, [])) or any(readable_rows(view, schema.AUTH_USERS, []))
         self._may_reject_until = index if may_reject else puts.may_reject_until
         """Up to this entry, an alarm or a missing permission may have rejected any put."""
-        self._applied = puts.count_until(index)
-        """The number of logged puts that the db has applied."""
+        self._end = puts.count_until(index)
+        """Older rows can only match the puts before this position: that of the latest match, or of the db's end."""
+        self._misses: list[_Miss] = []
+        self._unbounded: list[_Miss] = []
+        """The misses whose `start` is set by the next match."""
+        self._unlike_rows = 0
+        """The number of consecutive rows that resemble no successful put."""
         self._matches = 0
         """The number of rows that `_align` has paired with a put."""
 
@@ -116,38 +124,50 @@ class _Comparison:
 
     def _align(self) -> list[_Miss]:
         """Give each row the newest put that is left and equals it. Returns the rows for which that fails."""
-        # `end` is the position of the latest match. Older rows can only match the puts before it.
-        puts, end = self._puts, self._applied
-        misses: list[_Miss] = []
-        unbounded: list[_Miss] = []  # the misses whose `start` is set by the next match
-        unlike_rows = 0  # the consecutive rows that resemble no successful put
-        for row, stored in _newest_rows(self._view):
-            if not end or unlike_rows > _MISSES_MAX:
+        for names, stored in _newest_leaves(self._view):
+            if self._is_aligned():
                 break
-            if not stored.version:  # a deletion, or the empty row of a raised revision
+            # Rows without a version are deletions, or the empty row of a raised revision.
+            keys, values, versions = zip(*map(_KEY_VALUE_VERSION, stored), strict=True)
+            found = list(compress(fingerprints(keys, values), versions))
+            if found and self._puts.ends_with(found, self._end):  # as in most leaves: each row matches the next put
+                self._match(self._end - 1)
+                self._end, self._matches = self._end - len(found) + 1, self._matches + len(found) - 1
                 continue
-            key = stored.key
-            row_fingerprint = fingerprint(key, stored.value)
-            position = puts.find(row_fingerprint, 0, end)
-            # A put with `ignore_value` logs no value, so it matches any row of its key.
-            if puts.has_kept_values:
-                position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
-            if position < end - 1:  # no put matches, or the match would skip newer puts
-                similar = puts.find(row_fingerprint[SAME_KEY], position + 1, end)
-                # `similar` is a skipped put of the same key. If that has certainly succeeded, the match is false:
-                # damage has turned the value into an earlier one of its key.
-                if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
-                    miss = _Miss(row, key, row_fingerprint, end, self._matches)
-                    misses.append(miss)
-                    unbounded.append(miss)
-                    unlike_rows += similar < 0 or not self._has_succeeded(puts[similar])
-                    continue
-            # The row matches the put at `position`, which is also the lower bound for the misses since the last match.
-            while unbounded:
-                unbounded.pop().start = position + 1
-            end, unlike_rows = position, 0
-            self._matches += 1
-        return misses
+            rows = zip(compress(names, versions), compress(keys, versions), found, strict=True)
+            for row, key, row_fingerprint in reversed(list(rows)):
+                if not self._is_aligned():
+                    self._align_row(row, key, row_fingerprint)
+        return self._misses
+
+    def _is_aligned(self) -> bool:
+        """Whether the remaining rows are older than the log."""
+        return not self._end or self._unlike_rows > _MISSES_MAX
+
+    def _align_row(self, row: bytes, key: bytes, row_fingerprint: bytes) -> None:
+        puts, end = self._puts, self._end
+        position = puts.find(row_fingerprint, 0, end)
+        # A put with `ignore_value` logs no value, so it matches any row of its key.
+        if puts.has_kept_values:
+            position = max(position, puts.find(kept_value_fingerprint(key), position + 1, end))
+        if position < end - 1:  # no put matches, or the match would skip newer puts
+            similar = puts.find(row_fingerprint[SAME_KEY], position + 1, end)
+            # `similar` is a skipped put of the same key. If that has certainly succeeded, the match is false:
+            # damage has turned the value into an earlier one of its key.
+            if position < 0 or (similar >= 0 and self._has_succeeded(puts[similar])):
+                miss = _Miss(row, key, row_fingerprint, end, self._matches)
+                self._misses.append(miss)
+                self._unbounded.append(miss)
+                self._unlike_rows += similar < 0 or not self._has_succeeded(puts[similar])
+                return
+        self._match(position)
+
+    def _match(self, position: int) -> None:
+        """A row matches this put, which is also the lower bound for the misses since the last match."""
+        while self._unbounded:
+            self._unbounded.pop().start = position + 1
+        self._end, self._unlike_rows = position, 0
+        self._matches += 1
 
     def _judge(self, miss: _Miss) -> SuspectRow | None:
         """Classify a miss as damaged, as doubtful (`is_damaged=False`), or as harmless (None).
@@ -213,6 +233,12 @@ class _Comparison:
 
 def _newest_rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
     """The rows of the bucket `key`, the newest first. Raises ValueError."""
+    for names, stored in _newest_leaves(view):
+        yield from zip(reversed(names), reversed(stored), strict=True)
+
+
+def _newest_leaves(view: View) -> Iterator[tuple[list[bytes], list[KeyValue]]]:
+    """The names and values of the rows of each leaf that has any, the newest leaf first. Raises ValueError."""
     if (bucket := view.buckets.get(schema.KEY)) is None:
         return
     pages = [bucket.root]
@@ -225,6 +251,8 @@ def _newest_rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
             continue
         rows, values = decode_leaf(page)
         try:
-            yield from zip(reversed(rows), map(KeyValue.FromString, reversed(values)), strict=True)
+            stored = list(map(KeyValue.FromString, values))
         except DecodeError as error:
             raise ValueError(f"page {page_id} has an invalid row") from error
+        if stored:
+            yield rows, stored

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
-from balsad.balsadm.history.wal_replay.log_entries import operation_of, store_request, written_keys
+from balsad.balsadm.history.wal_replay.log_entries import may_write_keys, operation_of, store_request
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
 from balsad.balsadm.survey.member_files.member_list import hex_ids, promoted
 from balsad.base.wire import WireError
@@ -223,7 +223,7 @@ def _write_in(entry: Entry) -> LoggedWrite | None:
         lease_id = getattr(request, operation).ID
         return None if lease_id in LOCK_IDS else LoggedWrite(operation, lease_id)
     write = LoggedWrite(operation)
-    if write.changes_auth or (write.may_change_keys and written_keys(request)):
+    if write.changes_auth or (write.may_change_keys and may_write_keys(request)):
         return write
     return None
 
