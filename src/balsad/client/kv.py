@@ -36,7 +36,7 @@ Key = bytes | str
 ResponseT = TypeVar("ResponseT", RangeResponse, PutResponse, DeleteRangeResponse, TxnResponse)
 _new: Final = object.__new__
 """Creates a message without checking for unknown field names."""
-_RANGE: Final = "/etcdserverpb.KV/Range"
+RANGE: Final = "/etcdserverpb.KV/Range"
 _PUT: Final = "/etcdserverpb.KV/Put"
 _KEY: Final = RangeRequest.FIELDS[0].tag
 _VALUE: Final = PutRequest.FIELDS[1].tag
@@ -276,7 +276,7 @@ class KV:
             or max_create_revision
         ):
             channel, data = self.channel, blob(_KEY, key if type(key) is bytes else to_bytes(key))
-            return await channel.unary(_RANGE, data, RangeResponse, deadline=channel.deadline(timeout), repeatable=True)
+            return await channel.unary(RANGE, data, RangeResponse, deadline=channel.deadline(timeout), repeatable=True)
         request = get_request(
             key,
             range_end,
@@ -431,7 +431,7 @@ class KV:
     ) -> Awaitable[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse]:
         unary, deadline = self.channel.unary, self.channel.deadline(timeout)
         if isinstance(request, RangeRequest):
-            return unary(_RANGE, request, RangeResponse, deadline=deadline, repeatable=True)
+            return unary(RANGE, request, RangeResponse, deadline=deadline, repeatable=True)
         if isinstance(request, PutRequest):
             return unary(_PUT, request, PutResponse, deadline=deadline, repeatable=retry)
         if isinstance(request, DeleteRangeRequest):

@@ -79,5 +79,5 @@ class History:
             if value:
                 kv, (revision, _, is_deletion) = KeyValue.FromString(value), schema.decode_revision(row)
                 packed = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
-                past.add(revision, kv.key, None if is_deletion else packed)
+                past.add([revision], [(kv.key, None if is_deletion else packed)])
         return replace(self.keys(), past=past)

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import codecs
-from collections.abc import AsyncIterator, Iterable, Sequence
-from typing import Final
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from balsad.client.client import Client
+from balsad.client.codec import BOOL, BYTES, INT64, Message, decode, field
 from balsad.client.errors import RpcError
-from balsad.client.kv import prefix_end
-from balsad.client.messages import KeyValue, RangeResponse
+from balsad.client.kv import RANGE, prefix_end
+from balsad.client.messages import KeyValue, RangeRequest, RangeResponse, ResponseHeader
 from balsad.errors import Code
 
+T = TypeVar("T")
 FIRST_PAGE_KEYS: Final = 16
 PAGE_BYTES: Final = 8 << 20
 PAGE_KEYS_MAX: Final = 4096
@@ -19,6 +22,8 @@ _KEYS_ONLY_PAGE_KEYS: Final = 10_000
 COUNTED_KEYS_MAX: Final = 20_000
 """A range with more keys is read in parts."""
 _PART_LEVELS: Final = 6
+_SEND_S: Final = 0.001
+"""Lets the event loop send a request."""
 _NO_END: Final = b"\0"
 """As the end of a range, etcd reads it as "all keys from the start on"."""
 
@@ -28,8 +33,15 @@ def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page
 
     etcd reports no sizes without the values, so the largest value of the previous page is the estimate.
     """
-    largest = max((len(kv.key) + len(kv.value) for kv in page), default=1)
-    return max(1, min(2 * page_keys, keys_max, page_bytes // largest))
+    return _next_limit(page_keys, _largest_bytes(page), keys_max, page_bytes)
+
+
+def _next_limit(page_keys: int, largest_bytes: int, keys_max: int, page_bytes: int) -> int:
+    return max(1, min(2 * page_keys, keys_max, page_bytes // largest_bytes))
+
+
+def _largest_bytes(page: Iterable[KeyValue]) -> int:
+    return max((len(kv.key) + len(kv.value) for kv in page), default=1)
 
 
 def common_start(keys: Sequence[bytes]) -> bytes:
@@ -55,36 +67,35 @@ def is_too_large(error: Exception) -> bool:
 
 
 async def get_page(
-    client: Client,
-    start: bytes,
-    end: bytes,
-    limit: int,
-    *,
-    revision: int = 0,
-    serializable: bool = False,
-    keys_only: bool = False,
-    timeout_s: float | None = None,
+    client: Client, start: bytes, end: bytes, limit: int, *, revision: int = 0, timeout_s: float | None = None
 ) -> RangeResponse:
     """At most `limit` keys; fewer if the member refuses that many. Raises RequestError."""
+    return await _within_size_limit(
+        lambda count: client.kv.get(start, end, limit=count, revision=revision, timeout=timeout_s), limit
+    )
+
+
+async def _within_size_limit(read: Callable[[int], Awaitable[T]], limit: int) -> T:
+    """Call `read` with a number of keys, and again with fewer while its response is too large."""
     while True:
         try:
-            return await client.kv.get(
-                start,
-                end,
-                limit=limit,
-                revision=revision,
-                serializable=serializable,
-                keys_only=keys_only,
-                timeout=timeout_s,
-            )
+            return await read(limit)
         except RpcError as error:
             if limit == 1 or not is_too_large(error):
                 raise
             limit = max(1, limit // 4)
 
 
-class PrefixScan:
-    """The keys below a prefix, in order and in pages: `async for page in PrefixScan(client, b"/app/", 30.0)`.
+class _Page(NamedTuple, Generic[T]):
+    revision: int
+    kvs: Sequence[T]
+    has_more: bool
+    range_keys: int
+    """The number of keys in the requested range."""
+
+
+class _Scan(ABC, Generic[T]):
+    """The keys below a prefix, in order and in pages. A subclass chooses their form.
 
     For each page, etcd counts all keys up to the end of the requested range, which would make the scan quadratic. So a
     large range is read in nested parts. After a page from `/k/1200` to `/k/1250`, the next requests end at `/k/13`,
@@ -118,36 +129,62 @@ class PrefixScan:
     def has_more(self) -> bool:
         return bool(self._ends)
 
-    async def __aiter__(self) -> AsyncIterator[Sequence[KeyValue]]:
+    async def __aiter__(self) -> AsyncIterator[Sequence[T]]:
         while page := await self.next_page():
             yield page
 
-    async def next_page(self) -> Sequence[KeyValue]:
+    async def next_page(self) -> Sequence[T]:
         """Empty only at the end. Raises RequestError."""
         while self._ends:
-            page = await get_page(
-                self._client,
-                self._start,
-                self._ends[-1],
-                self._limit,
-                revision=self.revision or 0,
-                serializable=self._serializable,
-                keys_only=self._keys_only,
-                timeout_s=self._timeout_s,
-            )
+            page = await _within_size_limit(lambda limit: self._read(self._request(limit)), self._limit)
             if self.revision == 0:
-                self.revision = page.header.revision
+                self.revision = page.revision
             # At the end of a part, continue in the enclosing one. Otherwise continue after the page's last key.
-            if not page.more:
+            if not page.has_more:
                 self._start = self._ends.pop()
             else:
-                self._start = page.kvs[-1].key + b"\0"
-                self._limit = next_page_keys(self._limit, page.kvs, self._page_keys_max, self._page_bytes)
-                if page.count > COUNTED_KEYS_MAX:
-                    self._divide(_common_bytes(page.kvs[0].key, page.kvs[-1].key))
+                last_key = self._key(page.kvs[-1])
+                self._start = last_key + b"\0"
+                self._limit = _next_limit(self._limit, self._largest(page.kvs), self._page_keys_max, self._page_bytes)
+                if page.range_keys > COUNTED_KEYS_MAX:
+                    self._divide(_common_bytes(self._key(page.kvs[0]), last_key))
             if page.kvs:
                 return page.kvs
         return ()
+
+    async def read_all(self, consume: Callable[[Sequence[T]], object]) -> None:
+        """Pass each page to `consume`, while the member already works on the next. Raises RequestError."""
+        loop, page = self._client.loop, await self.next_page()
+        while page:
+            following, sent = loop.create_task(self.next_page()), loop.create_future()
+            timer = loop.call_later(_SEND_S, sent.set_result, None)
+            try:
+                await sent
+                consume(page)
+                page = await following
+            finally:
+                timer.cancel()
+                following.cancel()
+
+    def _request(self, limit: int) -> RangeRequest:
+        return RangeRequest(
+            key=self._start,
+            range_end=self._ends[-1],
+            limit=limit,
+            revision=self.revision or 0,
+            serializable=self._serializable,
+            keys_only=self._keys_only,
+        )
+
+    @abstractmethod
+    async def _read(self, request: RangeRequest) -> _Page[T]: ...
+
+    @abstractmethod
+    def _key(self, kv: T) -> bytes: ...
+
+    @abstractmethod
+    def _largest(self, kvs: Sequence[T]) -> int:
+        """The size of the largest key with its value."""
 
     def _divide(self, shared: bytes) -> None:
         """Add the ends of the longest prefixes of `shared`, with which all keys of the last page begin."""
@@ -156,6 +193,54 @@ class PrefixScan:
             is_inside_outer = outer == _NO_END or end < outer
             if end != _NO_END and self._start < end and is_inside_outer:
                 self._ends.append(end)
+
+
+class PrefixScan(_Scan[KeyValue]):
+    """Use it as `async for page in PrefixScan(client, b"/app/", 30.0)`."""
+
+    async def _read(self, request: RangeRequest) -> _Page[KeyValue]:
+        response = await self._client.kv.get(
+            request.key,
+            request.range_end,
+            limit=request.limit,
+            revision=request.revision,
+            serializable=request.serializable,
+            keys_only=request.keys_only,
+            timeout=self._timeout_s,
+        )
+        return _Page(response.header.revision, response.kvs, response.more, response.count)
+
+    def _key(self, kv: KeyValue) -> bytes:
+        return kv.key
+
+    def _largest(self, kvs: Sequence[KeyValue]) -> int:
+        return _largest_bytes(kvs)
+
+
+class _EncodedRange(Message):
+    """A `RangeResponse` whose keys stay encoded."""
+
+    header: ResponseHeader = field(1, ResponseHeader)
+    kvs: Sequence[bytes] = field(2, BYTES, repeated=True)
+    more: bool = field(3, BOOL)
+    count: int = field(4, INT64)
+
+
+class EncodedScan(_Scan[bytes]):
+    """Its pages have each KeyValue in protobuf, as a db file does. The client must have no namespace."""
+
+    async def _read(self, request: RangeRequest) -> _Page[bytes]:
+        channel = self._client.channel
+        assert channel.namespace is None
+        deadline = channel.deadline(self._timeout_s)
+        response = await channel.unary(RANGE, request, _EncodedRange, deadline=deadline, repeatable=True)
+        return _Page(response.header.revision, response.kvs, response.more, response.count)
+
+    def _key(self, kv: bytes) -> bytes:
+        return decode(KeyValue, kv).key
+
+    def _largest(self, kvs: Sequence[bytes]) -> int:
+        return max(map(len, kvs))
 
 
 async def read_mod_revisions(

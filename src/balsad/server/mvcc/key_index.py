@@ -51,6 +51,13 @@ class KeyIndex:
         self.dead: set[bytes] = set()
         self.dead_sorted = SortedKeys()
 
+    def clear(self) -> None:
+        """Free all keys of an index that is no longer used. The garbage collector would take much longer."""
+        self.live.clear()
+        self.history.clear()
+        self.dead.clear()
+        self.live_sorted, self.dead_sorted = SortedKeys(), SortedKeys()
+
     def shed(self, count: int) -> int:
         """Free about `count` keys of an index that is no longer used; returns their number, 0 at the end."""
         # Memory is freed where the last reference to a key, or to its revisions, is removed.

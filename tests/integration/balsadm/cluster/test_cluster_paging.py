@@ -1,11 +1,14 @@
 """A scan in nested parts returns each key once, and makes the member count few keys."""
 
 import random
+from dataclasses import replace
 
 import pytest
 
 from balsad.balsadm.cluster import paging
 from balsad.balsadm.history import live, live_deletions
+from balsad.balsadm.history.comparing.comparison import compare, pack_entry
+from balsad.balsadm.history.comparing.key_sets import read_live_keys
 from balsad.client import Client, put_request
 from balsad.client.kv import KV
 from balsad.client.loops import SmallLoop
@@ -83,3 +86,32 @@ def test_a_deletion_in_a_large_prefix_is_found_with_few_counts_although_the_keys
 
     assert (deletion.first, deletion.last, deletion.count) == (deleted_at, deleted_at, 300)
     assert sum(counted) < 30 * len(keys)
+
+
+@pytest.mark.parametrize("similar_to", ["an earlier state", "a compacted state", "another history", "nothing"])
+def test_similar_keys_change_neither_the_keys_that_are_read_nor_their_comparison(client, monkeypatch, similar_to):
+    monkeypatch.setattr(paging, "COUNTED_KEYS_MAX", 20)
+    run, kv = client.loop.run, client.kv
+    put(client, [b"/k/%04d" % number for number in range(1200)])
+    lease = run(client.lease.grant(600)).ID
+    run(kv.put(b"/leased", b"", lease=lease))
+    similar = run(read_live_keys(client))
+    if similar_to in ("another history", "nothing"):
+        other = {key: pack_entry(2, 2, 1, 0, b"other") for key in (b"/k/0000", b"/k/0100", b"/only-there")}
+        similar = replace(similar, entries=other if similar_to == "another history" else {})
+    run(kv.delete(b"/k/01", prefix=True))
+    put(client, [b"/k/0100", b"/k/0200", b"/new"])
+    revision = run(kv.put(b"/k/0300", b"v", lease=lease)).header.revision
+    if similar_to == "a compacted state":
+        run(kv.compact(revision, physical=True))
+    expected = {
+        own.key: pack_entry(own.create_revision, own.mod_revision, own.version, own.lease, own.value)
+        for own in run(kv.get(b"/", prefix=True)).kvs
+    }
+    entries_before = dict(similar.entries)
+
+    plain, shared = run(read_live_keys(client)), run(read_live_keys(client, similar=similar))
+
+    assert plain.entries == shared.entries == expected
+    assert (plain, plain.digest(), compare(similar, plain)) == (shared, shared.digest(), compare(similar, shared))
+    assert similar.entries == entries_before

@@ -32,6 +32,7 @@ from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
+from operator import add
 from typing import Final, NamedTuple, TypeVar
 
 from balsad.balsadm.history.comparing.merge_marker import marked_revision
@@ -39,6 +40,7 @@ from balsad.balsadm.history.comparing.merge_marker import marked_revision
 T = TypeVar("T")
 _ENTRY: Final = struct.Struct("<qqq?6s")
 """31 bytes, which fill the 64 that Python allocates for them."""
+_pack_hash: Final = struct.Struct("<q").pack
 _MOD_REVISION: Final = struct.Struct("<8xq").unpack_from
 _SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
 
@@ -58,9 +60,19 @@ def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int
 
     It is valid only in this process: `hash` is SipHash with a random key, and ten times as fast as SHA-256.
     """
-    return _ENTRY.pack(
-        create_revision, mod_revision, version, bool(lease), hash(value).to_bytes(8, "little", signed=True)
-    )
+    return pack_entries([create_revision], [mod_revision], [version], [lease], [value])[0]
+
+
+def pack_entries(
+    create_revisions: Iterable[int],
+    mod_revisions: Iterable[int],
+    versions: Iterable[int],
+    leases: Iterable[int],
+    values: Iterable[bytes],
+) -> list[bytes]:
+    """`pack_entry` for many keys, with one argument for each field. It loops in C."""
+    digests = map(_pack_hash, map(hash, values))
+    return list(map(_ENTRY.pack, create_revisions, mod_revisions, versions, leases, digests))
 
 
 def _unpack(packed: bytes) -> Entry:
@@ -81,10 +93,10 @@ class Past:
         self._revisions = array("q")
         self._hashes = array("q")
 
-    def add(self, revision: int, key: bytes, packed: bytes | None) -> None:
-        """Record one write. `packed` comes from `pack_entry`, and is None for a deletion."""
-        self._revisions.append(revision)
-        self._hashes.append(hash((key, packed)))
+    def add(self, revisions: Iterable[int], writes: Iterable[tuple[bytes, bytes | None]]) -> None:
+        """Record writes. Each is a key with the result of `pack_entry`, or with None for a deletion."""
+        self._revisions.extend(revisions)
+        self._hashes.extend(map(hash, writes))
 
     def find(self, entries: Mapping[bytes, bytes]) -> set[bytes]:
         """The keys of those entries that the file has had."""
@@ -114,7 +126,7 @@ class KeySet:
 
     def digest(self) -> int:
         """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
-        return hash((self.revision, sum(hash(key + entry) for key, entry in self.entries.items())))
+        return hash((self.revision, sum(map(hash, map(add, self.entries, self.entries.values())))))
 
     def entry(self, key: bytes) -> Entry | None:
         packed = self.entries.get(key)

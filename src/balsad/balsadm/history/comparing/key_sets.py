@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import compress, repeat
+from operator import attrgetter, ne
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cluster.paging import PrefixScan
-from balsad.balsadm.history.comparing.comparison import KeySet, Past, pack_entry
+from balsad.balsadm.cluster.paging import EncodedScan
+from balsad.balsadm.history.comparing.comparison import KeySet, Past, pack_entries
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.output.progress import stage
 from balsad.client.client import Client
 from balsad.errors import CompactedError, PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import compacted_revision, open_view, store_revision
+from balsad.server.offline.db_rows import read_rows
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -29,6 +33,9 @@ _ATTEMPTS: Final = 4
 _PAGE_KEYS_MAX: Final = 20_000
 _PAGE_BYTES: Final = 24 << 20
 """Pages are large, because etcd counts all remaining keys for each of them."""
+_DECODED_KEYS_MAX: Final = 500
+"""So few at once stay in the processor's cache, and start no garbage collection."""
+_FIELDS: Final = attrgetter("key", "create_revision", "mod_revision", "version", "lease", "value")
 
 
 def read_file_keys(path: str) -> KeySet:
@@ -41,21 +48,31 @@ def read_file_keys(path: str) -> KeySet:
         raise Problem("no-db-file", code=USAGE, path=path, reason=str(error)) from error
 
 
+def _decode(kvs: Sequence[bytes]) -> tuple[Sequence[bytes], list[bytes]]:
+    """The keys and the packed entries of some encoded KeyValues. Raises DecodeError."""
+    keys, *fields = zip(*map(_FIELDS, map(KeyValue.FromString, kvs)), strict=True)
+    return keys, pack_entries(*fields)
+
+
 def _read_view(view: View) -> KeySet:
     entries: dict[bytes, bytes] = {}
     last_write, past = 1, Past(compacted_revision(view))
-    for data, at, key_sizes, value_sizes in view.batches(schema.KEY):
-        for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
-            row, at = data[at : at + key_size], at + key_size + value_size
-            if not value_size:  # a restore marks its new revision with an empty row
-                continue
-            kv = KeyValue.FromString(data[at - value_size : at])
-            last_write, _, is_deletion = schema.decode_revision(row)
-            if is_deletion:
-                entries.pop(kv.key, None)
+    for rows in read_rows(view):
+        keys, packed = _decode(rows.kvs)
+        last_write = rows.revisions[-1]
+        if not rows.tombstones:
+            entries.update(zip(keys, packed, strict=True))
+            past.add(rows.revisions, zip(keys, packed, strict=True))
+            continue
+        writes: list[tuple[bytes, bytes | None]] = list(zip(keys, packed, strict=True))
+        for at in rows.tombstones:
+            writes[at] = (keys[at], None)
+        for key, entry in writes:
+            if entry is None:
+                entries.pop(key, None)
             else:
-                entries[kv.key] = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
-            past.add(last_write, kv.key, entries.get(kv.key))
+                entries[key] = entry
+        past.add(rows.revisions, writes)
 
     def keys_of(bucket: bytes) -> list[bytes]:
         return [bytes(key) for key, _ in FileBuckets("", view).scan(bucket, b"", None)]
@@ -76,12 +93,16 @@ def is_only_raised(view: View) -> bool:
     return buckets.get(schema.KEY, row) == b"" and buckets.get(schema.META, schema.FINISHED_COMPACT) != row
 
 
-async def read_live_keys(client: Client, *, has_quorum: bool = True, revision: int = 0) -> KeySet:
+async def read_live_keys(
+    client: Client, *, has_quorum: bool = True, revision: int = 0, similar: KeySet | None = None
+) -> KeySet:
     """The keys of a running member at a revision, by default its present one. Raises RequestError.
 
-    Without a quorum, it cannot list its users, roles and leases.
+    Without a quorum, it cannot list its users, roles and leases. `similar` does not change the result: the keys that
+    are identical in it share its memory.
     """
-    keys = await _read_uncompacted(client, revision, serializable=not has_quorum)
+    known = {} if similar is None else similar.entries
+    keys = await _read_uncompacted(client, revision, known, serializable=not has_quorum)
     if not has_quorum:
         return keys
     # What this user may not list stays unknown. Users and roles need root, so they come last.
@@ -99,19 +120,23 @@ async def read_lease_ids(client: Client) -> frozenset[int]:
     return frozenset(lease.ID for lease in response.leases)
 
 
-async def _read_uncompacted(client: Client, revision: int, *, serializable: bool) -> KeySet:
+async def _read_uncompacted(
+    client: Client, revision: int, known: Mapping[bytes, bytes], *, serializable: bool
+) -> KeySet:
     for _ in range(_ATTEMPTS - 1):
         try:
-            return await _read_pages(client, revision, serializable=serializable)
+            return await _read_pages(client, revision, known, serializable=serializable)
         except CompactedError:
             continue
-    return await _read_pages(client, revision, serializable=serializable)
+    return await _read_pages(client, revision, known, serializable=serializable)
 
 
-async def _read_pages(client: Client, revision: int, *, serializable: bool) -> KeySet:
-    entries: dict[bytes, bytes] = {}
+async def _read_pages(client: Client, revision: int, known: Mapping[bytes, bytes], *, serializable: bool) -> KeySet:
+    """Read all keys, and hold only those that differ from `known` meanwhile."""
+    unseen = dict(known)
+    differing: dict[bytes, bytes] = {}
     size_bytes = (await client.maintenance.status(timeout=CALL_S)).dbSizeInUse
-    scan = PrefixScan(
+    scan = EncodedScan(
         client,
         b"",
         CALL_S,
@@ -120,10 +145,22 @@ async def _read_pages(client: Client, revision: int, *, serializable: bool) -> K
         page_keys_max=_PAGE_KEYS_MAX,
         page_bytes=_PAGE_BYTES,
     )
+
+    def add_page(kvs: Sequence[bytes]) -> None:
+        for start in range(0, len(kvs), _DECODED_KEYS_MAX):
+            keys, packed = _decode(kvs[start : start + _DECODED_KEYS_MAX])
+            differs = map(ne, packed, map(unseen.pop, keys, repeat(None)))
+            differing.update(compress(zip(keys, packed, strict=True), differs))
+        advance(sum(map(len, kvs)))
+
     with stage("progress.member-keys", size_bytes) as advance:
-        async for page in scan:
-            for kv in page:
-                entries[kv.key] = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
-            advance(sum(len(kv.key) + len(kv.value) for kv in page))
+        await scan.read_all(add_page)
     assert scan.revision is not None
+    if not known:
+        return KeySet(scan.revision, differing)
+    absent = list(unseen)
+    unseen.clear()
+    entries = {**known, **differing}
+    for key in absent:
+        del entries[key]
     return KeySet(scan.revision, entries)

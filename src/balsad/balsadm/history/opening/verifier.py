@@ -24,6 +24,7 @@ from balsad.balsadm.output.progress import stage
 from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import RequestError
 from balsad.server.config.server_config import StartError
+from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
@@ -39,19 +40,26 @@ _HARMLESS_QUOTA_SHARE: Final = 0.75
 
 def verify_source(path: str, name: str) -> None:
     """Check a db file; `name` is what the user called it. Raises Problem."""
+    _release(index_source(path, name))
+
+
+def index_source(path: str, name: str) -> KeyIndex:
+    """`verify_source` that returns the member's index, so that `compact_source` need not build another."""
     with _refusing(name), scratch_dir(os.environ, "restores") as scratch, ExitStack() as files:
         require_space(scratch, 0)
         data_dir = os.path.join(scratch, "data")
         with stage("progress.check-pages", os.path.getsize(path)) as advance:
             disk = files.enter_context(trial_member(path, data_dir, check_it=True, advance=advance))
-        run_member(data_dir, disk)
+        return _start_and_stop(data_dir, disk, None)
 
 
-def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves_it: bool) -> None:
+def compact_source(
+    path: str, name: str, target: str, quota_bytes: int, *, moves_it: bool, index: KeyIndex | None = None
+) -> None:
     """Write a verified db file to `target` without its history. `quota_bytes` is 0 if unknown. Raises Problem, OSError.
 
     A new cluster marks all old revisions as compacted, so the history would only take up its quota. With `moves_it`,
-    `path` is no longer needed.
+    `path` is no longer needed. `index` comes from `index_source`, and is used up.
     """
     from balsad.server.offline.shrink import shrink
 
@@ -74,7 +82,8 @@ def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves
         require_space(scratch, size)  # for the pages that the compaction changes
         begin("progress.compact")
         with _refusing(name):
-            shrink(disk.path, disk, harmless_bytes=int(_HARMLESS_QUOTA_SHARE * quota_bytes), on_rewrite=begin_copy)
+            harmless_bytes = int(_HARMLESS_QUOTA_SHARE * quota_bytes)
+            shrink(disk.path, disk, harmless_bytes=harmless_bytes, on_rewrite=begin_copy, index=index)
         gc.collect()
         begin("progress.write")
         disk.save(target, moves_source=moves_it)
@@ -97,19 +106,36 @@ def trim(path: str) -> None:
 
 def run_member(data_dir: str, disk: CopyOnWriteDisk, inspect: Callable[[Store], object] | None = None) -> None:
     """Start an embedded member, let it apply its whole log, and stop it. Raises one of MEMBER_ERRORS."""
+    _release(_start_and_stop(data_dir, disk, inspect))
+
+
+def _release(index: KeyIndex) -> None:
+    """Free a stopped member before the next one is built. Its keys go first, because collecting them is slow."""
+    index.clear()
+    gc.collect()
+
+
+def _start_and_stop(data_dir: str, disk: CopyOnWriteDisk, inspect: Callable[[Store], object] | None) -> KeyIndex:
     from balsad.server.embed import open_member
 
-    async def start_and_stop() -> None:
+    indexes: list[KeyIndex] = []
+
+    def keep_index(store: Store) -> None:
+        indexes.append(store.index)
+        if inspect is not None:
+            inspect(store)
+
+    async def run() -> None:
         # It is ready once an entry of its own is applied, which follows all others.
-        async with open_member(data_dir, disk=disk, inspect=inspect):
+        async with open_member(data_dir, disk=disk, inspect=keep_index):
             pass
 
     logging.getLogger("balsad").addHandler(logging.NullHandler())
     with stage("progress.load", os.path.getsize(disk.path)) as advance:
         disk.reads.restart(advance)
-        asyncio.run(start_and_stop())
-    gc.collect()  # the member's index, before the next one is built
+        asyncio.run(run())
     disk.reads.restart(int)  # `int` serves as a progress callback that does nothing
+    return indexes[0]
 
 
 @contextmanager

@@ -30,6 +30,7 @@ from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, re
 from balsad.balsadm.survey.write_loss.compared_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.balsadm.texts import Note
@@ -59,6 +60,7 @@ def compare_displaced(
     hashes = compare_hashes(cluster) if seems_complete else None
     may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
     losses, unread, digests = [], [], {}
+    unchanging: KeySet | None = None  # the kept keys, if they are those of a file
     # Select the running members that really serve reads. A process that runs beside a majority need not have joined
     # it, and then was not covered by the hashes.
     answering = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
@@ -70,12 +72,14 @@ def compare_displaced(
         needs_log = kept.lacks(first) is not None or is_uncertain
         output.status("copy.compares", name=first.name)
         try:
+            if isinstance(kept, KeptSnapshot) and unchanging is None:
+                unchanging = read_kept_keys(0)
             # Prefer the API. A position `is_reported` if the member runs and its files cannot be read.
-            keys = _read_if_running(cluster, host) if first in answering or first.is_reported else None
+            keys = _read_if_running(cluster, host, unchanging) if first in answering or first.is_reported else None
             if keys is None:
                 keys = _read_files(host, first, with_uncommitted=needs_log)
-            # The kept keys are read second, so that a running cluster is not behind.
-            comparison = compare(read_kept_keys(0), keys)
+            # Other kept keys are read second, so that a running cluster is not behind.
+            comparison = compare(unchanging or read_kept_keys(0), keys)
             # Keys that only the member has may simply have been deleted since it fell behind.
             may_only_lag = comparison.theirs.may_be_earlier_state and comparison.theirs.own
             if may_only_lag and isinstance(kept, KeptCluster):
@@ -137,14 +141,14 @@ def read_cluster_keys(cluster: ClusterClient, except_id: int, revision: int = 0)
     )
 
 
-def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
+def _read_if_running(cluster: ClusterClient, host: MemberHost, similar: KeySet | None = None) -> KeySet | None:
     """Read a member's keys through its API; None unless it has a quorum and serves this user.
 
     Without a quorum, its log may have more than it has applied, so its files must be read instead.
     """
     for url in cluster.serving(host.client_urls):
         with suppress(RequestError):
-            return cluster.at(url, read_live_keys)
+            return cluster.at(url, lambda client: read_live_keys(client, similar=similar))
     return None
 
 

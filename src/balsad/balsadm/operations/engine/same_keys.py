@@ -25,7 +25,7 @@ from balsad.client.client import Client
 from balsad.client.messages import HashKVResponse, KeyValue
 from balsad.errors import CompactedError, RequestError
 from balsad.server.offline.db_file import open_view
-from balsad.server.offline.hashkv import hashkv
+from balsad.server.offline.hashkv import hash_of_compacted
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue as StoredKeyValue
 from balsad.server.storage import schema
@@ -114,14 +114,14 @@ def compare_hashes(cluster: ClusterClient) -> Match:
 
 
 def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], path: str, revision: int) -> bool:
-    """Whether all members have the hash of a db file at its revision. They hash while the file is read.
+    """Whether all members have the hash of a compacted db file at its revision. They hash while it is read.
 
     False proves nothing: a release may hash other rows, or none at a compacted revision. Raises OpsError.
     """
 
     def hash_file() -> int:
-        with stage("progress.source-keys", 2 * os.path.getsize(path)) as advance:  # for the index, and for the hash
-            return hashkv(path, disk=ScanDisk(advance)).hash
+        with stage("progress.source-keys", os.path.getsize(path)) as advance:
+            return hash_of_compacted(path, ScanDisk(advance))
 
     with ThreadPoolExecutor(1) as pool:
         expected = pool.submit(copy_context().run, hash_file)

@@ -17,7 +17,7 @@ from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.history.opening.data_dir import data_dir_of
 from balsad.balsadm.history.opening.v2_keys import V2State
-from balsad.balsadm.history.opening.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.history.opening.verifier import compact_source, index_source, require_quota
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -41,6 +41,7 @@ from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
+from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.offline.db_file import open_view
 from balsad.server.storage.bolt.tree import View
 
@@ -64,6 +65,8 @@ class SourceFile:
     """The keys of the v2 API that a backup has beside it."""
     may_exceed_quota: bool = False
     """True for a survivor's intact data: a full cluster is better than none."""
+    index: KeyIndex | None = field(default=None, repr=False)
+    """From its verification, if this process has done that."""
 
 
 class FileSource(RebuildSource[SourceFile]):
@@ -71,9 +74,7 @@ class FileSource(RebuildSource[SourceFile]):
     _file: SourceFile
 
     def prepare(self, found: SourceFile) -> bool:
-        self._file = found
-        if not found.is_from_member:
-            verify_source(found.path, found.name)
+        self._file = found if found.is_from_member else replace(found, index=index_source(found.path, found.name))
         return True
 
     def make_data(self) -> ClusterPlan:
@@ -94,7 +95,7 @@ def make_db(source: SourceFile, db: str, v2: V2State, quota_bytes: int = 0) -> A
     """Write the db file of a new cluster from a verified source. `quota_bytes` is 0 if unknown. Raises Problem."""
     with os_errors_as("system", path=db):
         moves_it = source.is_from_member or is_scratch_file(source.path)
-        compact_source(source.path, source.name, db, quota_bytes, moves_it=moves_it)
+        compact_source(source.path, source.name, db, quota_bytes, moves_it=moves_it, index=source.index)
         applied = Applied(v2=v2) if source.way_back is None else apply_rules(source.way_back, DbFile(db), v2)
     if not source.may_exceed_quota:
         require_quota(db, source.name, quota_bytes)
