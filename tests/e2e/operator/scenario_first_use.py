@@ -182,11 +182,10 @@ def copied_settings(operator):
     operator.installation.stop(host)
     host.write(UNIT, original.run(f"cat {UNIT}"))
     host.run("systemctl daemon-reload")
-    (finding,) = (item for item in on_host(host, "recover")["findings"] if item["id"] == "member-down")
-    assert finding["facts"]["evidence"]["id"] == "other-settings"
-    host.write(UNIT, own)
-    host.run("systemctl daemon-reload")
-    assert subcommands(recover(operator)) == [""]
+    refused = on_host(host, "recover")
+    assert (refused["result"]["situation"], refused["next"]) == ("wrong-settings", ["balsadm recover --yes"])
+    assert on_host(host, "recover", "--yes")["code"] == 0
+    assert host.run(f"cat {UNIT}") == own
 
 
 def causes(output):

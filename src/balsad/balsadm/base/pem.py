@@ -6,6 +6,7 @@ import warnings
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import lru_cache
 from typing import Final, TypeVar
 
 from cryptography import x509
@@ -75,6 +76,7 @@ def common_name(certificate: x509.Certificate) -> str:
     return next((str(item.value) for item in certificate.subject.get_attributes_for_oid(x509.OID_COMMON_NAME)), "")
 
 
+@lru_cache(maxsize=256)  # the check of the links asks for each pair of members
 def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
         certificate.verify_directly_issued_by(issuer)
