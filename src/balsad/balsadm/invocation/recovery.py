@@ -12,27 +12,21 @@ data. A `report` is the result of one survey.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
 from balsad.balsadm.backup.members.access import BackupNotPermitted, require_backup_access
 from balsad.balsadm.base.addresses import SshAddress
-from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.cluster import routes
-from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.cluster.members import alarms
-from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
 from balsad.balsadm.doctor.control_plane.empty_store import find_empty_store
 from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.model.installers import Installer
-from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.reading import HostReadings, reading_hosts
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import ChosenContext, DelegatedContext
@@ -40,24 +34,21 @@ from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
+from balsad.balsadm.invocation.repairs.start import hung_members, start_stopped
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes
 from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
+from balsad.balsadm.operations.rebuild.refusals.gone_hosts import GoneHasWrites
 from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.operations.small_repairs.start_members import (
-    disabled_at_boot,
-    enable_at_boot,
     reload_units,
-    start_members,
     with_edited_units,
 )
 from balsad.balsadm.output.report import NextStep, Report
-from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
-from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
@@ -72,7 +63,7 @@ from balsad.balsadm.survey.table.actions import (
     StartMembers,
 )
 from balsad.balsadm.survey.table.blockers import after_failed_start
-from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.survey.table.member_condition import Answers, returned_members
 from balsad.balsadm.survey.table.moved_hosts import with_implied_addresses
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 from balsad.balsadm.texts import Note
@@ -141,6 +132,8 @@ class Recovery:
         """The actions that have been run. One that is needed again has failed, and is left to the operator."""
         self.outdated: set[RecoveryAction] = set()
         """Actions that were planned, but never began. Each may be planned once more."""
+        self._lost_at_prompt: dict[str, str] = {}
+        """The IDs, by name, of the members that the operator has declared lost in response to a question."""
         self.has_used_source = False
         """Whether a repair has used the source that the operator has named."""
         self._earlier_states: set[str] = set()
@@ -169,7 +162,7 @@ class Recovery:
                 if situation.question is Question.AGREE:
                     action = situation.offer if self.dialog.agrees(situation) else None
                 elif (answer := self.dialog.ask(report, situation, self.answers)) != self.answers:
-                    if not self._follow(answer):
+                    if not self._follow(report, answer):
                         return
                     report, situation = self._settled()
                     continue
@@ -247,14 +240,6 @@ class Recovery:
     # ---- survey
 
     def _survey(self) -> tuple[Examination, Situation]:
-        """Survey the cluster, and once more if its quorum has returned meanwhile."""
-        report, situation = self._survey_once()
-        if self._has_returned(report):
-            with self.output.muted():
-                return self._survey_once()
-        return report, situation
-
-    def _survey_once(self) -> tuple[Examination, Situation]:
         """Examine the cluster and its hosts, update the answers, and return the report and the first situation."""
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
@@ -268,6 +253,9 @@ class Recovery:
         is_found = report.members or report.facts.refused_access
         if report.failure is not None and report.failure.code == USAGE and not is_found:
             raise report.failure
+        if returned := returned_members(report.facts, self._lost_at_prompt):
+            self._withdraw_answer(returned)
+            return self._survey()
         self._note_replacements(report)
         self.answers = with_implied_addresses(report.facts, self.answers)
         self._earlier_states.update(copy.name for copy in report.facts.copies if copy.continued_by)
@@ -288,15 +276,6 @@ class Recovery:
                 break
         return report, situation
 
-    def _has_returned(self, report: Examination) -> bool:
-        """Whether the cluster has regained its quorum while the survey was reading the hosts."""
-        facts = report.facts
-        running = [member for member in facts.voters if member.host.is_running and not member.is_foreign]
-        if facts.has_quorum or facts.second_clusters or not self.session.has_client:
-            return False
-        urls = [url for member in running for url in routes.member_urls(member.client_urls)[:1]]
-        return bool(ClusterClient(self.session.client, self.session.loop, self.session).serving(urls))
-
     def _check_answers(self, report: Examination) -> None:
         """Raises Problem if an answer names an unknown member, or says that a member which is alive is gone.
 
@@ -312,6 +291,12 @@ class Recovery:
         for member in members:
             if member.name in answers.gone and member.is_alive:
                 raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+
+    def _withdraw_answer(self, names: Sequence[str]) -> None:
+        """Forget that these members were declared lost at a prompt: their hosts have returned since the question."""
+        self.output.show(Report(situation=[Note("recover.hosts-returned", {"members": ", ".join(names)})]))
+        self._lost_at_prompt = {name: id for name, id in self._lost_at_prompt.items() if name not in names}
+        self.answers = self.answers.without(names)
 
     def _note_replacements(self, report: Examination) -> None:
         """A blank machine at the address of a lost host replaces it, unless the operator has named another."""
@@ -332,8 +317,7 @@ class Recovery:
         """
         answers = self.answers
         if situation.id is SituationId.REPLACEMENT:
-            addresses = {name: address for name, address in answers.addresses.items() if name not in situation.members}
-            self.answers = replace(answers, gone=answers.gone.difference(situation.members), addresses=addresses)
+            self.answers = answers.without(situation.members)
         elif answers.source and isinstance(situation.action, Rebuild) and situation.question is not Question.ADDRESS:
             self.answers, self.has_used_source = replace(answers, source=""), True
         elif situation.question is Question.HISTORY:  # more members may have to give up the other history
@@ -341,9 +325,11 @@ class Recovery:
 
     # ---- actions
 
-    def _follow(self, answer: Answers | ChosenContext) -> bool:
+    def _follow(self, report: Examination, answer: Answers | ChosenContext) -> bool:
         """Record the answers, or run the chosen command. Returns whether the recovery continues."""
         if isinstance(answer, Answers):
+            declared = answer.gone - self.answers.gone
+            self._lost_at_prompt |= {item.name: item.id for item in report.facts.members if item.name in declared}
             self.answers = answer
             return True
         self.dialog.run(answer)
@@ -358,7 +344,9 @@ class Recovery:
     def _act(self, report: Examination, situation: Situation, action: RecoveryAction) -> None:
         match action:
             case StartMembers():
-                self._start(report, situation)
+                self.dialog.announce_start(situation)
+                plan = start_stopped(self.context, report, situation)
+                self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
             case KeepCurrent():
                 self._keep_current(report)
             case RestartControlPlanes():
@@ -438,10 +426,13 @@ class Recovery:
                 self._operate(report, situation, Abandon())
                 return
             except Problem as problem:
-                if not self._may_plan_again(problem, action):
+                if isinstance(problem, GoneHasWrites) and self._lost_at_prompt.keys() >= set(problem.names):
+                    self._withdraw_answer(problem.names)
+                elif self._may_plan_again(problem, action):
+                    text_id = "recover.quorum-returned" if isinstance(problem, HasQuorum) else "recover.plan-outdated"
+                    self.output.show(Report(situation=[Note(text_id, {})]))
+                else:
                     raise
-                text_id = "recover.quorum-returned" if isinstance(problem, HasQuorum) else "recover.plan-outdated"
-                self.output.show(Report(situation=[Note(text_id, {})]))
                 self.outdated.add(action)
                 self.attempted.discard(action)
                 return
@@ -498,68 +489,11 @@ class Recovery:
         if connection.cluster is None and connection.detected is None:
             self.session.add_endpoints(urls)
 
-    def _start(self, report: Examination, situation: Situation) -> None:
-        """After a confirmation, start the situation's stopped members, restart the hung ones, and wait for them."""
-        hosts = [report.facts.installations[name].host for name in situation.members]
-        hung = _hung(report, situation)
-        texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
-        empty = {member.name for member in report.facts.members if member.host.waits_without_data}
-        texts |= dict.fromkeys(empty.intersection(hung), "step.restart-empty")
-        plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
-        disabled = disabled_at_boot(hosts)
-        plan += [self.context.text("step.enable-unit", member=host.name, host=host.place) for host in disabled]
-        self.dialog.announce_start(situation)
-        self.context.confirm(plan)
-        start_members(self.session, hosts, hung)
-        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
-        started = self._await_started({host.name: ProcessWatch(host) for host in hosts})
-        enable_at_boot([host for host in disabled if host.name in started])
-
-    def _await_started(self, watches: Mapping[str, ProcessWatch]) -> set[str]:
-        """Wait until the members serve, one has exited, or all are up and have had the time for an election.
-
-        Returns the members whose start has succeeded. After a failure, those are only the ones that serve.
-        """
-        serving: set[str] = set()
-        self.output.status("recover.awaits-start", members=", ".join(watches), seconds=round(TIMING.wait_s))
-        began = time.monotonic()
-        while (elapsed_s := time.monotonic() - began) < TIMING.wait_s:
-            time.sleep(4 * TIMING.poll_s)
-            self.session.reconnect(self.session.connection)
-            with self.output.muted():
-                survey = take_survey(self.context, Depth.FAILED_HOSTS)
-            waiting = [
-                item for item in survey.facts.members if item.name in watches and item.health is not Health.HEALTHY
-            ]
-            exited = [item for item in waiting if _start_has_failed(item, watches[item.name])]
-            has_exited = bool(exited) and elapsed_s >= TIMING.quiet_s
-            are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
-            serving = watches.keys() - {item.name for item in waiting}
-            if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
-                return serving if exited else set(watches)
-            if any(item.health is Health.HEALTHY for item in survey.facts.members):
-                with suppress(Problem):  # commits an entry; see `ClusterClient.await_member`
-                    self.session.call(alarms(self.session.client))
-        return serving
-
-
-def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
-    liveness = watch.poll_or_unknown()
-    if liveness is Liveness.UNKNOWN:  # the survey also finds an etcd that another program embeds
-        return not member.host.is_running
-    return liveness in (Liveness.CRASH_LOOP, Liveness.EXITED)
-
 
 def _changing_hosts(report: Examination) -> list[str]:
     """Return the hosts with a process that does not respond. In a crash loop, it has ended before the plan is made."""
     installations = [member.installation for member in report.facts.members if not member.responds]
     return [installation.host.ssh for installation in installations if installation and installation.running]
-
-
-def _hung(report: Examination, situation: Situation) -> list[str]:
-    """The members that the situation wants started although their process is running."""
-    members = report.facts.members if isinstance(situation.action, StartMembers) else ()
-    return [member.name for member in members if member.name in situation.members and member.host.is_running]
 
 
 def _is_final(report: Examination, situation: Situation) -> bool:
@@ -573,4 +507,4 @@ def _may_pass(report: Examination, situation: Situation) -> bool:
     """Whether the situation may end by itself within seconds."""
     if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
         return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
-    return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))
+    return bool(hung_members(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

@@ -22,9 +22,11 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.members import MemberStatus, cluster_health, read_at_each
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import ClusterState, Read, quorum_of
+from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
@@ -65,10 +67,11 @@ def take_survey(
 def _has_quorum_returned(session: ClusterSession, survey: ClusterSurvey) -> bool:
     """Whether the members, which had no quorum when the survey probed them, have one now. Raises Problem."""
     facts = survey.facts
-    running = [member for member in facts.voters if member.host.is_running]
-    if facts.has_quorum or len(running) < quorum_of(len(facts.voters)) or _shows_quorum(survey.members):
+    running = [member for member in facts.voters if member.host.is_running and not member.is_foreign]
+    if facts.has_quorum or not running or not session.has_client or _shows_quorum(survey.members):
         return False
-    if Read.SERVED not in session.call(read_at_each(session.client)):  # it needs no login, which could take long
+    urls = [url for member in running for url in (member.endpoint, *routes.member_urls(member.client_urls)[:1]) if url]
+    if not ClusterClient(session.client, session.loop, session).serving(urls):  # no login, which could take long
         return False
     session.reconnect(session.connection)  # a login fails without a quorum, so the session may be anonymous
     members, _ = probe_endpoints(session)

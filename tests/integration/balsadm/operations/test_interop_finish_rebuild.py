@@ -143,7 +143,7 @@ def test_a_restore_starts_above_the_rebuild_that_only_a_waiting_host_knows(has_p
     with without_majority(tmp_path, monkeypatch, size=2) as cluster:
         snapshot = shutil.copy(cluster[0].data_dir / "member/snap/db", tmp_path / "saved.db")
         interrupt_rebuild(monkeypatch, "add_member")
-        cluster[0].kill()
+        lose(cluster[0])
         if not has_plan:  # as 0.6.0 writes it
             record = cluster[1].data_dir / "member"
             record.write_text(record.read_text().splitlines()[0])

@@ -11,7 +11,9 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import closing
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -100,6 +102,15 @@ def write_without_m1(cluster: Hosts, count: int = 1) -> None:
     shutil.rmtree(cluster[1].data_dir / "member")
 
 
+@contextmanager
+def out_of_reach(host: Host) -> Iterator[None]:
+    """All hosts are this machine, so a lost one is only a data directory that cannot be found."""
+    with tempfile.TemporaryDirectory() as directory:
+        hidden = shutil.move(host.data_dir, directory)
+        yield
+        shutil.move(hidden, host.data_dir)
+
+
 def edit_record(cluster: Hosts, names: list[str], **fields) -> None:
     path = cluster.config.with_suffix(".members.json")
     wait_until(lambda: balsadm("status") and path.exists(), "status records the members")
@@ -107,6 +118,30 @@ def edit_record(cluster: Hosts, names: list[str], **fields) -> None:
     (record,) = whole["clusters"]["prod"]
     record |= {"members": [member for member in record["members"] if member["name"] in names], **fields}
     path.write_text(json.dumps(whole))
+
+
+# ---- hosts that were declared lost
+
+
+def test_writes_on_hosts_that_were_declared_lost_stop_a_rebuild_at_each_stage(cluster, monkeypatch):
+    snapshot = save_snapshot(cluster, "early.db")
+    write_without_m1(cluster)
+    for command in ("recover", "recover quorum", "recover reset --from m1", f"restore {snapshot}"):
+        refusal = run(f"{command} --gone m2,m3 --yes", 3, "gone-has-writes")
+        assert refusal["next"] == ["balsadm recover"]
+
+    with monkeypatch.context() as patch, ExitStack() as absence:
+        absence.enter_context(out_of_reach(cluster[2]))
+        patch.setattr(Context, "confirm", lambda *_: absence.close())
+        run("recover quorum --gone m2,m3", 3, "gone-has-writes")
+
+    with out_of_reach(cluster[2]):
+        kill_before_step(2, "recover quorum --gone m2,m3")
+    assert run("recover resume --yes", 3, "gone-outdated")["next"] == ["balsadm recover abandon"]
+
+    run("recover abandon --yes")
+    run("recover --yes")
+    assert value_at(cluster[0], "late/0") == "kept"
 
 
 # ---- the roster
@@ -124,7 +159,9 @@ def test_neither_an_old_record_nor_a_name_that_was_never_stored_hides_a_members_
     edit_record(cluster, ["m1"], cluster_id="abc123")
     write_without_m1(cluster, 20)
     lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
-    unknown = run("recover quorum --gone m3 --dry-run")["result"]["lost_writes"]
+    run("recover quorum --gone m3 --dry-run", 3, "gone-has-writes")
+    with out_of_reach(cluster[2]):
+        unknown = run("recover quorum --gone m3 --dry-run")["result"]["lost_writes"]
     assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
     assert lost["count"] >= 20
     assert (unknown["state"], sorted(unknown["unexamined"])) == ("unknown", ["m2", "m3"])
@@ -541,7 +578,8 @@ def test_the_configuration_of_a_restored_snapshot_does_not_hide_the_other_voters
     cluster.wait()
     write_without_m1(cluster)
 
-    plan = run("recover quorum --gone m2,m3 --dry-run")["result"]
+    with out_of_reach(cluster[2]):
+        plan = run("recover quorum --gone m2,m3 --dry-run")["result"]
 
     assert plan["lost_writes"]["state"] == "unknown"
 

@@ -11,11 +11,11 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cli.diagnosis import doctor
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.invocation import recovery
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
 from balsad.balsadm.operations.engine.links import refuse_broken_links
 from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning import old_hosts as rebuild_hosts
+from balsad.balsadm.survey import cluster_survey
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.texts import Texts
 from balsad.client.client import Client as AsyncClient
@@ -122,7 +122,7 @@ def test_a_rebuild_says_if_the_members_that_it_leaves_out_have_held_the_version_
 
 @pytest.mark.long
 def test_a_quorum_that_returns_during_the_survey_needs_no_repair(tmp_path, monkeypatch):
-    examine, had_quorum = recovery.examine, []
+    examine, had_quorum = cluster_survey.survey_members, []
 
     def examine_and_start(*args, **options):
         report = examine(*args, **options)
@@ -133,7 +133,7 @@ def test_a_quorum_that_returns_during_the_survey_needs_no_repair(tmp_path, monke
 
     with operated(tmp_path, "3.5", monkeypatch, size=2) as cluster:
         cluster[1].kill()
-        monkeypatch.setattr(recovery, "examine", examine_and_start)
+        monkeypatch.setattr(cluster_survey, "survey_members", examine_and_start)
 
         result = run("recover", "--yes")["result"]
 

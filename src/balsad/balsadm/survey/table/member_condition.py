@@ -7,8 +7,8 @@ is empty, and BLOCKED if that is because a disk is not mounted. `member.health` 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Final
 from urllib.parse import urlsplit
@@ -68,11 +68,22 @@ class Answers:
     is_new: bool = False
     """Whether the cluster has never had data, so that its members may start empty."""
 
+    def without(self, names: Collection[str]) -> Answers:
+        """Return the answers without what they say about the hosts of these members."""
+        addresses = {name: address for name, address in self.addresses.items() if name not in names}
+        return replace(self, gone=self.gone.difference(names), addresses=addresses)
+
     def new_host_of(self, name: str) -> str | None:
         """Return the address to which a member's host has moved, without the ssh user."""
         if name not in self.addresses or name in self.gone:
             return None
         return SshAddress.parse(self.addresses[name]).host
+
+
+def returned_members(facts: Facts, lost: Mapping[str, str]) -> list[str]:
+    """Name those of the `lost` members (IDs by name) that respond again, or whose hosts do and have their data."""
+    members = [member for member in facts.members if lost.get(member.name) == member.id]
+    return [member.name for member in members if member.is_alive or member.host.data is DataState.PRESENT]
 
 
 _BY_HEALTH: Final = {

@@ -184,6 +184,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.source-broken": "The data of {member} cannot be restored: {reason}. No data was replaced, and etcd is still stopped on all hosts. Run `{next}`, or `balsadm recover quorum` with --from NAME or --from latest",
     "problem.host-silent": "Cannot reach {host}, the host of {member}: {reason}. Its etcd could keep running beside the new cluster, so nothing was changed. If the host is permanently lost, pass --gone {member}",
     "problem.gone-answers": "{name} is not gone: it responds at {endpoint} and may have the newest data. Nothing was changed. To leave it out of the new cluster, list the other members with --only. If ssh cannot reach its host, stop its etcd first.",
+    "problem.gone-has-writes": "The data of {members:and} is not lost: it can be read, and has writes that no other member has. Nothing was changed. Leave {members:and} out of --gone. --only selects the members of the new cluster.",
+    "problem.gone-outdated": "The data of {members:and} can be read again, and has writes that this rebuild would lose. No data was replaced.",
     "problem.no-members-known": "No member of {name} responds, and its member list was not found on any host. Name the members with --members NAME=http://HOST:2380,...",
     "flag.members": "Members of the new cluster, as NAME=PEER-URL,...; otherwise they are detected",
     "flag.only": "Create the new cluster with only these members",

@@ -279,6 +279,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.unlisted": "{name} is set up for this cluster, but is not a member. If it was not removed on purpose: {command}",
     "recover.plan-outdated": "The pods changed after the plan was shown, so it was not run. Checking the cluster again.",
     "recover.quorum-returned": "A member has come back meanwhile, so no rebuild is needed. Checking the cluster again.",
+    "recover.hosts-returned": "The data of {members:and} can be reached again, so it is not treated as lost. Checking the cluster again.",
     "recover.fetches": "Fetching {path} from {host}.",
     "step.start-stopped": "start {member} on {host}",
     "step.restart-hung": "restart {member} on {host}, which hangs",

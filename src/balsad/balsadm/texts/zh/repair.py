@@ -184,6 +184,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.source-broken": "{member} 的数据无法恢复：{reason}。没有替换任何数据，所有主机上的 etcd 仍处于停止状态。请运行 `{next}`，或加上 --from NAME 或 --from latest 运行 `balsadm recover quorum`",
     "problem.host-silent": "无法连接 {member} 的主机 {host}：{reason}。它的 etcd 可能与新集群同时运行，因此未做任何更改。如果该主机已永久丢失，请指定 --gone {member}",
     "problem.gone-answers": "{name} 并未丢失：它在 {endpoint} 有响应，且可能有最新的数据。未做任何更改。如不想让它加入新集群，请用 --only 列出其他成员。如果 ssh 无法连接其主机，请先停止它的 etcd。",
+    "problem.gone-has-writes": "{members} 的数据并未丢失：它可以读取，且含有其他成员都没有的写入。未做任何更改。请不要在 --gone 中指定 {members}。可用 --only 选择新集群的成员。",
+    "problem.gone-outdated": "{members} 的数据又可以读取了，且含有本次重建会丢失的写入。尚未替换任何数据。",
     "problem.no-members-known": "{name} 没有任何成员响应，各主机上也找不到成员列表。请用 --members NAME=http://HOST:2380,... 指定成员。",
     "flag.members": "新集群的成员，格式为 NAME=PEER-URL,...；不指定则自动检测",
     "flag.only": "新集群只包含这些成员",

@@ -279,6 +279,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.unlisted": "{name} 已为此集群配置，但不是其成员。如果并非有意移除：{command}",
     "recover.plan-outdated": "显示计划之后 Pod 发生了变化，因此该计划没有执行。正在重新检查集群。",
     "recover.quorum-returned": "其间有成员恢复，因此无需重建。正在重新检查集群。",
+    "recover.hosts-returned": "{members} 的数据又可以访问了，因此不再视为丢失。正在重新检查集群。",
     "recover.fetches": "正在从 {host} 获取 {path}。",
     "step.start-stopped": "在 {host} 上启动 {member}",
     "step.restart-hung": "重启 {host} 上卡死的 {member}",

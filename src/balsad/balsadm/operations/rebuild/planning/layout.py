@@ -37,6 +37,7 @@ from balsad.balsadm.operations.membership.relocation import Relocation, plan_rel
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.planning.old_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest, wanted_members
+from balsad.balsadm.operations.rebuild.refusals.gone_hosts import refuse_writes_on_gone_hosts
 from balsad.balsadm.operations.rebuild.refusals.quorum import find_emptied_members, quorum_refusal
 from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_second_cluster
 from balsad.balsadm.operations.rebuild.succession import earlier_rebuilds, read_past
@@ -83,6 +84,8 @@ class LayoutPlanner:
         may_lack_members = not request.names_members and sum(bool(member.id) for member in old_cluster.members) <= 1
         lists = [old_cluster, self.source_members]
         refuse_second_cluster(self.cluster, hosts, gone, lists, may_lack_members=may_lack_members)
+        declared = [member for member in gone if member.name in request.action.gone]
+        refuse_writes_on_gone_hosts(self.cluster, declared, hosts, old_cluster.cluster_id)
         past = read_past(self.session, self.output, self.cluster, request.origin)
         earlier = earlier_rebuilds(self.output, hosts)
         old_ids = {*past.cluster_ids, *earlier.cluster_ids, *self._old_ids(found, hosts)}

@@ -29,7 +29,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from balsad.balsadm.base.journal import END, Journal
+from balsad.balsadm.base.journal import END, Journal, OutdatedError
 from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -52,6 +52,7 @@ from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, Ste
 from balsad.balsadm.operations.member_data.archives import NEW_DB, NEW_PATCH
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
+from balsad.balsadm.operations.rebuild.refusals.gone_hosts import GoneHasWrites, refuse_writes_on_gone_hosts
 from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.operations.rebuild.result.outcome import describe_outcome, serving_alone
 from balsad.balsadm.operations.rebuild.root_access import require_serving_without_login
@@ -162,7 +163,18 @@ class NewCluster(Operation[ClusterPlan]):
         """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile."""
         if RebuildStep.PLACE not in self.journal.done:
             self._require_kept_holders()
-        return steps_to_repeat(self, self._source)
+        outdated = steps_to_repeat(self, self._source)
+        if RebuildStep.PLACE not in self.journal.done | set(self.journal.begun):
+            self._refuse_writes_on_gone_hosts()
+        return outdated
+
+    def _refuse_writes_on_gone_hosts(self) -> None:
+        assert isinstance(self.goal, RebuildGoal)
+        declared = [member for member in self.plan.gone if member.name in self.goal.gone]
+        try:
+            refuse_writes_on_gone_hosts(self.cluster, declared, self.plan.hosts, self.plan.old_cluster_id)
+        except GoneHasWrites as problem:
+            raise OutdatedError("gone-outdated", **problem.facts) from None
 
     def way_forward(self) -> list[Advice]:
         """Return the commands that lead to a healthy cluster if this rebuild is abandoned, the best first."""
