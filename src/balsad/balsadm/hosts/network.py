@@ -33,7 +33,9 @@ class NetworkView:
     """Whether a process may listen at an address that the host lacks."""
     listeners: frozenset[Port] = frozenset()
     resolved: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The addresses of each name; none if it does not resolve."""
+    """The addresses of each name, as the process that was asked about finds them; none if it does not resolve."""
+    lookup: tuple[str, ...] = ("getent", "hosts")
+    """The command that resolves a name in the same way."""
     connects: Mapping[Port, bool] = field(default_factory=dict)
     certificates: Mapping[str, str] = field(default_factory=dict)
     """By path: the certificates in that file, as PEM."""
@@ -60,12 +62,16 @@ def view_network(
         "wait",
         shlex.join(["probe_network", pid]),
     )
-    resolved, connects = {}, {}
+    resolved, resolved_by_go, connects = {}, {}, {}
+    is_static = bool(probe.text("static-process"))
     for kind, host, *rest in map(str.split, probe.text("attempts").splitlines()):
         if kind == "resolved":
             resolved[host] = tuple(dict.fromkeys(rest))
+        elif kind == "resolved-by-go":
+            resolved_by_go[host] = tuple(dict.fromkeys(rest))
         else:
             connects[host, int(rest[0])] = kind == "open"
+    differing = {name: found for name, found in resolved_by_go.items() if is_static and found != resolved.get(name)}
     identity, process_network = probe.text("network"), probe.text("process-network")
     return NetworkView(
         identity=identity if "net:" in identity else "",
@@ -73,7 +79,8 @@ def view_network(
         addresses=tuple(dict.fromkeys(probe.text("addresses").split())),
         binds_any_address=probe.text("binds-any") == "1",
         listeners=frozenset(_listener(line.split()[1]) for line in probe.text("listeners").splitlines()),
-        resolved=resolved,
+        resolved=resolved | differing,
+        lookup=("getent", "-s", "hosts:files dns", "hosts") if differing else ("getent", "hosts"),
         connects=connects,
         certificates={path: probe.text("pem", path) for path in files},
         now=int(probe.text("time")) if probe.text("time").isdecimal() else None,

@@ -51,11 +51,11 @@ def unresolved_names(target: Node, nodes: Sequence[Node]) -> Iterator[BrokenLink
     facts = {"name": name, "address": right_address, "variant": "known" if right_address else ""}
     unresolved = [node for node in sources if all(node.view.resolved.get(hostname_of(url)) == () for url in urls)]
     if unresolved:
-        yield _on_the_way(Cause.UNRESOLVED, target, unresolved, ("getent", "hosts", name), facts)
+        yield _on_the_way(Cause.UNRESOLVED, target, unresolved, (*unresolved[0].view.lookup, name), facts)
     elif misled := [node for node in sources if all(_is_misresolved(url, node, target, nodes) for url in urls)]:
         found = dict.fromkeys(address for node in misled for address in node.resolve(urls[0]))
         facts |= {"found": ", ".join(found)}
-        yield _on_the_way(Cause.MISRESOLVED, target, misled, ("getent", "hosts", name), facts)
+        yield _on_the_way(Cause.MISRESOLVED, target, misled, (*misled[0].view.lookup, name), facts)
 
 
 def _is_misresolved(url: str, source: Node, target: Node, nodes: Sequence[Node]) -> bool:
