@@ -219,7 +219,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "version-mixed": (with_member(3, version="3.4.23", start="rc-service etcd restart"), "rc-service etcd restart"),
     "url-scheme": (
         with_member(2, peer_urls=("http://10.0.0.32:2380",)),
-        "etcdctl member update 2 --peer-urls=https://10.0.0.32:2380",
+        "balsadm secure",
     ),
     "peer-url": (with_member(3, peer_error="connection refused"), "https://10.0.0.33:2380/version"),
     "client-url-shared": (with_member(3, client_urls=member(2).client_urls), "--advertise-client-urls=https://"),
@@ -573,7 +573,7 @@ def test_status_reports_a_file_over_its_quota_before_the_next_write_raises_the_a
     assert (finding.key, finding.severity, finding.facts["state"]) == (("space-forecast", "etcd02"), "error", "full")
 
 
-@pytest.mark.parametrize("id", ["learner-stuck", "url-scheme", "open-to-all"])
+@pytest.mark.parametrize("id", ["learner-stuck", "open-to-all"])
 def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> None:
     planted = PLANTED[id][0]
     assert isinstance(planted, Facts)
@@ -684,7 +684,7 @@ def test_an_unfinished_move_to_tls_gets_only_the_advice_to_finish_it(plain_count
 
 
 def test_correcting_a_scheme_keeps_all_peer_urls():
-    facts = with_member(2, peer_urls=("http://10.0.0.32:2380", "http://10.0.1.32:2380"))
+    facts = with_member(2, peer_urls=("http://10.0.0.32:2380", "http://10.0.1.32:2380"), peer_error="EOF")
 
     finding, *_ = CHECKS["url-scheme"].run(facts)
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
-from balsad.balsadm.cluster.verdict import ClusterState
+from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
@@ -62,6 +62,9 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
     full = [member.name for member in facts.members if member.host.lacks_descriptors]
     if full and state in _MAY_ACCEPT_WRITES:
         return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
+    slow = [member.name for member in facts.voters if member.health is Health.LAGGING and member.responds]
+    if slow and state is ClusterState.AT_RISK and all(member.responds for member in facts.voters):
+        return Headline(Note("status.slow", {**fields, "members": ", ".join(slow)}), Color.WARNING)
     # Healthy members prove nothing if the cluster has lost revisions, or a server outside it expects to be a member.
     # Those are `setback` and `silent_callers`.
     has_all_voters = health.state in (ClusterState.HEALTHY, ClusterState.SINGLE)

@@ -78,6 +78,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
         return {"variant": "descriptors"}
     if member.host.waits_without_data:
         return {"variant": "empty", "path": member.host.data_dir}
+    if member.health is Health.HUNG and member.diagnosis and member.diagnosis.message_id == "not-published":
+        return {"variant": "before-quorum"}
     if member.health is Health.LAGGING and not member.responds:
         return {"variant": "starting"}
     if member.foreign_server is not None:  # another server responds at its address

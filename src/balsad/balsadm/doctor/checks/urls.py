@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     MembershipEdit,
+    balsadm,
 )
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
@@ -94,6 +95,10 @@ def _is_moving_to_tls(facts: Facts) -> bool:
 
 def _schemes_among_members(facts: Facts) -> Iterator[Finding]:
     for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
+        if member.health is Health.HEALTHY and not member.peer_error:  # it serves that URL, so an update cuts it off
+            fields = {"wanted": correct, "state": "mixed"}
+            yield Finding(id="url-scheme", about=url, remedy=balsadm("secure"), facts=fields)
+            continue
         # `member update` replaces all of the member's peer URLs.
         all_urls = ",".join(f"{_scheme_of(correct)}://{address(listed_url)}" for listed_url in member.peer_urls)
         update = MembershipEdit(facts.etcdctl("member", "update", member.id, f"--peer-urls={all_urls}"))

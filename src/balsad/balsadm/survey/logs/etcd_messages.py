@@ -66,6 +66,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "address-in-use": ("address already in use",),
     "address-not-local": ("cannot assign requested address",),
+    "mount-failed": ("Failed to mount", ".mount: Failed with result", ".mount: Mount process exited"),
     "data-dir-not-accessible": (
         "cannot access data directory",
         "cannot access member directory",
@@ -284,6 +285,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "prober detected unhealthy status",
         "health check for peer * could not connect",
     ),
+    "peer-unknown": ("failed to find remote peer in cluster", "failed to find member * in cluster"),
     "peer-overloaded": ("since sending buffer is full",),
     "health-false": ("serving /health false",),
     # The tools.

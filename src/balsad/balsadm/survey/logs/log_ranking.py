@@ -69,6 +69,8 @@ _SIGNALLED: Final = "stopped-by-signal"
 _REPEATED_WITHIN: Final = timedelta(minutes=15)
 _EXITS: Final = frozenset({"member-removed", "out-of-memory", "unit-not-started"})
 """These end the process without a fatal line."""
+_OF_BARE_MOUNT_POINT: Final = frozenset({"data-dir-not-accessible", "file-not-accessible", "unit-not-started"})
+"""A failed mount causes these exits, and so precedes them."""
 _ALARMS: Final = frozenset({"no-space", "data-inconsistent", "corrupt"})
 """These last until they are disarmed, however long ago they were logged."""
 
@@ -93,6 +95,7 @@ _IDS_BY_RANK: Final = {
     _Rank.SLOW_DISK: {"disk-slow"},
     _Rank.SYMPTOM: {
         "peer-lost",
+        "peer-unknown",
         "peer-overloaded",
         "connection-refused",
         "certificate-refused",
@@ -172,6 +175,8 @@ def rank_messages(text: str) -> list[LoggedMessage]:
         entries = _with_unreported_readiness(entries)
     informative = [entry for entry in entries if not _is_redundant(entry, entries)]
     informative.sort(key=lambda entry: (entry.is_past, entry.rank))  # stable, so the more recent stays first
+    if informative and informative[0].message.id in _OF_BARE_MOUNT_POINT:
+        informative.sort(key=lambda entry: entry.is_past or entry.message.id != "mount-failed")
     return informative[:SHOWN_MAX]
 
 

@@ -44,6 +44,7 @@ ADVISES_REPAIR: Final = frozenset(
         *("foreign-history", "future-rev", "internal-error", "lease-without-lessor", "log-broken", "log-lost"),
         *("log-missing", "member-not-enough-started", "member-removed", "membership-broken", "no-leader"),
         *("no-space", "no-voter-left", "others-still-run", "peer-url-exist", "restore-moved", "schema-undetected"),
+        *("mount-failed", "peer-unknown", "peer-urls-differ"),
     }
 )
 """The messages whose advice names `recover`, `restore` or `member`."""

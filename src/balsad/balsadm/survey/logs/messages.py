@@ -38,7 +38,7 @@ _OF_ANY_PROGRAM: Final = _ENVIRONMENT | {
     *("service-failed", "unit-timeout", "config-file-invalid"),
     *("address-in-use", "connection-refused", "deadline-exceeded", "patroni-no-etcd", "message-too-large"),
     *("authority-unknown", "certificate-expired", "certificate-names", "certificate-refused"),
-    "certificate-usage",
+    *("certificate-usage", "mount-failed"),
 }
 """Messages that may have nothing to do with etcd."""
 _SIGN_OF_ETCD: Final = re.compile(r"(?i)etcd|balsad|raft|\bmember\b|:23(79|80)\b")
