@@ -26,6 +26,8 @@ _ANSWERS: Final = ("gone", "from", "address", "members")
 class _StepContext(Context):
     """The context of one step. It uses the parent's cluster, and continues the parent's report."""
 
+    line: NextCommand
+
     def __init__(self, parent: Context, command: Command, line: NextCommand) -> None:
         """`command` is the declaration of the step's subcommand, and `line` is its command line."""
         flags = command.merged_flags.flags
