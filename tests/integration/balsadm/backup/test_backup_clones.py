@@ -15,7 +15,6 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin, record_restore
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.coordination import clones
 from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
@@ -46,10 +45,11 @@ class Scene(ExitStack):
         self.callback(guard.archiver.stop)
         return guard
 
-    def rebuild(self, old_url, new, replaced_id=""):
+    def rebuild(self, old_url, new, replaced_id="", *, is_member=True):
         """What a rebuild records on a host whose cluster file still has the original's endpoint."""
         cluster = ClusterIdentity("prod", new, addresses_of([old_url]))
-        record_restore(Archive(self.target), cluster, RestoreOrigin(), 1, int(time.time() * 1000), replaced_id)
+        origin = RestoreOrigin(is_member=is_member)
+        record_restore(Archive(self.target), cluster, origin, 1, int(time.time() * 1000), replaced_id)
 
     def labels(self):
         (history,) = load_catalog(Archive(self.target)).clusters()
@@ -107,7 +107,6 @@ def test_a_full_backup_takes_the_timeline_back_without_a_guard(scene):
 def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_path, monkeypatch, has_id):
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
-    monkeypatch.setattr(clones, "CLOCK_TOLERANCE_MS", 0)
     prod, clone = scene.enter_context(Member()), scene.enter_context(Member())
     prod.put("of-original", "1")
     clone.put("of-clone", "1")
@@ -116,8 +115,8 @@ def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_
     scene.guard(clone.url, "copy").take_backup()
     cluster = f'[clusters.prod]\nendpoints = ["{prod.url}"]\nbackup.target = "{scene.target.url}"\n'
     (tmp_path / "clusters.toml").write_text(cluster + f'id = "{id_of(prod)}"\n' * has_id)
-    if not has_id:
-        balsadm("-C", "prod", "status")  # it records the members, as `backup run` does
+    status = balsadm("-C", "prod", "status", "-w", "json").json
+    assert [finding["id"] for finding in status["findings"] if finding["severity"] == "error"] == []
 
     def restored(name, *flags):
         assert balsadm("-C", "prod", "restore", "latest", "--to-file", tmp_path / name, *flags).code == 0
@@ -127,12 +126,16 @@ def test_latest_is_the_originals_before_that_takes_its_timeline_back(scene, tmp_
     assert restored("named.db", "--timeline", "2") == {b"of-clone"}
 
 
-@pytest.mark.parametrize("is_written", [False, True], ids=["idle", "written"])
-def test_a_cluster_that_was_down_takes_its_timeline_back_only_once_it_accepts_writes(scene, tmp_path, is_written):
+@pytest.mark.parametrize(
+    ("is_written", "is_member"), [(False, True), (True, True), (True, False)], ids=["idle", "written", "restored"]
+)
+def test_a_cluster_that_was_down_and_accepts_writes_takes_its_timeline_back_only_from_a_copy_of_a_member(
+    scene, tmp_path, is_written, is_member
+):
     successor = scene.enter_context(Member())
     with start(balsad(), tmp_path / "data") as prod:
         scene.guard(prod.client_url, "old").take_backup()
-    scene.rebuild(prod.client_url, id_of(successor))
+    scene.rebuild(prod.client_url, id_of(successor), is_member=is_member)
     scene.running(successor.url, "new").wait_for(events.BackupFinished)
 
     returned = scene.enter_context(start(balsad(), tmp_path / "data", like=prod))
@@ -140,21 +143,22 @@ def test_a_cluster_that_was_down_takes_its_timeline_back_only_once_it_accepts_wr
         returned.etcdctl("put", "served", "1")
     old = scene.running(returned.client_url, "old")
 
-    if is_written:
+    if is_written and is_member:
         old.wait_for(events.CloneFound)
     else:
         assert old.wait_for(events.Interrupted).problem.id == "history-in-use"
-    assert scene.labels() == (["1"] if is_written else ["1", "2"])
+    assert scene.labels() == (["1"] if is_written and is_member else ["1", "2"])
 
 
-@pytest.mark.parametrize("copied", ["active", "standby"])
-def test_a_copy_with_the_same_cluster_id_and_guard_directory_does_not_take_over(scene, tmp_path, copied):
+@pytest.mark.parametrize("copied", ["active", "standby", None])
+def test_a_copy_with_the_same_cluster_id_does_not_take_over(scene, tmp_path, copied):
     flags = ("--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=default=http://127.0.0.1:1")
     prod, clone = (scene.enter_context(start(balsad(), tmp_path / name, *flags)) for name in ("prod", "clone"))
     active = scene.running(prod.client_url, "active")
     active.wait_for(events.BackupFinished)
     scene.running(prod.client_url, "standby").wait_for(events.Standby)
-    shutil.copytree(tmp_path / copied, tmp_path / "copy")
+    if copied:
+        shutil.copytree(tmp_path / copied, tmp_path / "copy")
     clone.etcdctl("put", "of-clone", "1")
 
     wait_for_refusal(scene.running(clone.client_url, "copy"))

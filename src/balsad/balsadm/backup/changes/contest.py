@@ -3,7 +3,7 @@
     the cluster is a known clone                                         it is refused (coordination/clones.py)
     it has served since another cluster's timeline has ended its own     it takes its timeline back
     it has left the timeline, whose archiver still sends signs of life   it is refused (coordination/live_history.py)
-    its own directory may be a copy, and the active archiver is alive    it does not take over
+    it may be a copy, and the active archiver is alive                   it does not take over
 
 A *turn* is the election of the active archiver, and a *runner* is an archiver's name in it. That name is kept in a
 file, so a copy of the host has the same. All methods raise Problem and RequestError.
@@ -73,6 +73,8 @@ class Contest:
         """A timeline that was seen to be another cluster's. It stays that while its archiver restarts."""
         self._unstored: tuple[str, int] | None = None
         """A timeline, and a revision of this cluster that its living archiver did not store."""
+        self._first_stored: dict[str, int] = {}
+        """By timeline, the revision that was stored when this archiver first saw it."""
         self._twin: Problem | None = None
         """Set once a living archiver on another machine was seen to have this one's name."""
 
@@ -80,6 +82,7 @@ class Contest:
         """Raises Problem if the timeline is another cluster's. Returns False if the catalog must be read again."""
         if self._twin is not None:
             raise self._twin
+        self._first_stored.setdefault(current.timeline.id, turn.stored)
         if self._unstored is not None and self._unstored[0] == current.timeline.id:
             if turn.stored < self._unstored[1] or self._has_left(attempt, current):
                 raise clones.clone_refusal(self._target.url, current, attempt.cluster)
@@ -103,10 +106,17 @@ class Contest:
         clones.refuse_clone(attempt.catalog, attempt.cluster, lambda stored: self._has_left(attempt, stored))
 
     def may_take_over(self, attempt: Attempt, current: StoredTimeline, turn: Election) -> bool:
-        """Whether a standby may replace an archiver that seems to have stalled. It may be that of the original."""
-        if not turn.runner or not may_be_copy(self._options.directory):
+        """Whether a standby may replace an archiver that seems to have stalled. It may be that of the original.
+
+        A copy continues the timeline of an idle original. Only a change that was stored since this archiver started
+        tells them apart, and `may_compete` has compared that.
+        """
+        if not turn.runner:
             return True
         revision = self._position(attempt).revision
+        is_same_cluster = turn.stored > self._first_stored[current.timeline.id] or turn.stored == revision
+        if is_same_cluster and not may_be_copy(self._options.directory):
+            return True
         live = self._wait_for_life(attempt, current, turn)
         if live is not None and live.stored < revision:
             self._unstored = current.timeline.id, revision
@@ -175,12 +185,14 @@ class Contest:
     def _takes_back_after_outage(self, attempt: Attempt, current: StoredTimeline) -> bool:
         """Take a timeline back if the cluster has returned soon, with all its members, and has accepted writes.
 
-        The lost members of a real rebuild may return too, but not the one from which it was made.
+        The lost members of a real rebuild may return too, but not the one from which it was made. A restore from a
+        backup uses no member, so the return of all proves nothing against it.
         """
         own = clones.displaced_timeline(attempt.history, attempt.cluster)
         if own is None or self._now_ms() - current.timeline.started_ms > _OUTAGE_MS_MAX:
             return False
-        if self._position(attempt).revision <= own.reached:
+        successor = attempt.history.timelines[attempt.history.timelines.index(own) + 1]
+        if not successor.timeline.is_recovered or self._position(attempt).revision <= own.reached:
             return False
         members = attempt.loop.run(probe_cluster(attempt.client, self._options.timings.request_s))
         is_whole = all(member.is_alive and f"{member.cluster_id:x}" == attempt.cluster.cluster_id for member in members)

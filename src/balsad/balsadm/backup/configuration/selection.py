@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -46,7 +46,7 @@ def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory
     if not is_settled:
         cluster = _as_reported(settings, cluster)
     history = catalog.select(cluster)
-    return catalog.with_former_names(history, cluster, in_use) if cluster.name else history
+    return _without_clones(settings, catalog.with_former_names(history, cluster, in_use) if cluster.name else history)
 
 
 def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterIdentity:
@@ -58,6 +58,35 @@ def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterI
         return cluster
     urls = [*session.connection.endpoints, *(url for member in listed.members for url in member.clientURLs)]
     return replace(cluster, cluster_id=f"{listed.header.cluster_id:x}", addresses=addresses_of(urls))
+
+
+def _without_clones(settings: BackupSettings, history: ClusterHistory) -> ClusterHistory:
+    """Leave out the timelines that the cluster has outlived but not yet taken back, unless the command names one."""
+    session, connection = settings.session, settings.session.connection
+    known_id = session.recorded_id or next((seen.cluster_id for seen in session.recorded[-1:]), "")
+    if known_id:
+        may_be_displaced = displaced_timeline(history, ClusterIdentity(cluster_id=known_id)) is not None
+    else:  # The default endpoint may be any cluster.
+        is_named = connection.cluster is not None or connection.is_named
+        may_be_displaced = is_named and len({stored.timeline.cluster_id for stored in history.timelines}) > 1
+    if not may_be_displaced:
+        return history
+    of_clones = outlived_timelines(history, known_id)
+    if not of_clones and (serving_id := _serving_id(settings)) and known_id in ("", serving_id):
+        of_clones = outlived_timelines(history, serving_id, math.inf)  # It serves after the catalog was read.
+    if not of_clones or any(settings.timeline in (stored.label, stored.timeline.id) for stored in of_clones):
+        return history
+    return replace(history, timelines=history.timelines[: -len(of_clones)])
+
+
+def _serving_id(settings: BackupSettings) -> str:
+    """The cluster's ID if it has a leader now; otherwise empty."""
+    session = settings.session
+    try:
+        status = session.call(session.client.maintenance.status(timeout=session.timeout_s))
+    except Problem:
+        return ""
+    return f"{status.header.cluster_id:x}" if status.leader else ""
 
 
 def load_history(settings: BackupSettings, archive: Archive) -> ClusterHistory:
@@ -179,35 +208,8 @@ def load_targets(
 
 def _read_target(settings: BackupSettings, archive: Archive, name: str) -> TargetHistory:
     if name in ("", LATEST):
-        return TargetHistory(settings, archive, _without_clones(settings, load_history(settings, archive)))
+        return TargetHistory(settings, archive, load_history(settings, archive))
     return TargetHistory(settings, archive, *find_backup(settings, archive, name))
-
-
-def _without_clones(settings: BackupSettings, history: ClusterHistory) -> ClusterHistory:
-    """Leave out the timelines that the cluster has outlived but not yet taken back, unless the command names one."""
-    session = settings.session
-    if not (cluster_id := session.recorded_id or next((seen.cluster_id for seen in session.recorded[-1:]), "")):
-        return history
-    of_clones = outlived_timelines(history, cluster_id)
-    if (
-        not of_clones
-        and displaced_timeline(history, ClusterIdentity(cluster_id=cluster_id))
-        and _serves(settings, cluster_id)
-    ):
-        of_clones = outlived_timelines(history, cluster_id, time.time())
-    if not of_clones or any(settings.timeline in (stored.label, stored.timeline.id) for stored in of_clones):
-        return history
-    return replace(history, timelines=history.timelines[: -len(of_clones)])
-
-
-def _serves(settings: BackupSettings, cluster_id: str) -> bool:
-    """Whether the cluster with this ID has a leader now."""
-    session = settings.session
-    try:
-        status = session.call(session.client.maintenance.status(timeout=session.timeout_s))
-    except Problem:
-        return False
-    return bool(status.leader) and f"{status.header.cluster_id:x}" == cluster_id
 
 
 def _queued_for(target: TargetHistory) -> dict[Item, Path]:

@@ -27,7 +27,6 @@ from balsad.balsadm.backup.catalog.store import newest_anchor
 from balsad.balsadm.backup.catalog.v2_copies import read_v2_copy
 from balsad.balsadm.backup.configuration.selection import TargetHistory, load_targets, newest_target
 from balsad.balsadm.backup.configuration.settings import BackupSettings
-from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.formats.anchor import Anchor
 from balsad.balsadm.backup.formats.timeline import DIVERGED, addresses_of
 from balsad.balsadm.backup.members.member import compare_events
@@ -99,11 +98,10 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
     # The name "latest" belongs to the last timeline of a target only if no other target has later data.
     is_behind = any(target.is_behind(other) for other in others)
     timelines = target.history.timelines[-_TIMELINES_MAX:]
-    of_clones = {stored.timeline.id for stored in outlived_timelines(target.history, facts.recorded_id)}
     for index, stored in enumerate(timelines):
-        successors = [other for other in timelines[index + 1 :] if other.timeline.id not in of_clones]
+        successors = timelines[index + 1 :]
         point = furthest(stored)
-        if point is None or _is_of_other_cluster(stored, facts) or stored.timeline.id in of_clones:
+        if point is None or _is_of_other_cluster(stored, facts):
             continue
         if any(successor.timeline.is_restored for successor in successors):
             continue  # the operator has confirmed what that restore loses
