@@ -10,6 +10,8 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from balsad.balsadm.backup.members.v2_reading import V2Reader, V2Reading
+from balsad.balsadm.base.problem import Problem
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.v2_kit import enable_v2_auth, hide_files
@@ -188,3 +190,37 @@ def test_a_backup_without_the_v2_users_is_restored_with_authentication_and_a_roo
 
         assert restored.code == 0, restored.out + cluster.logs()
         assert [status(password) for password in ("", "secret", "new")] == [401, 401, 200]
+
+
+def test_a_backup_that_does_not_record_v2_authentication_needs_consent_unless_a_member_shows_it(tmp_path, monkeypatch):
+    def restore(*flags):
+        result = balsadm("restore", "latest", "--target", tmp_path / "backups", "--yes", "-w", "json", *flags).json
+        return result, "v2-auth-unknown" in [finding["id"] for finding in result["findings"]]
+
+    def as_in_0_8(*_arguments):
+        listing = {"index": root["nodes"][0]["modifiedIndex"], "node": root}
+        return V2Reading(
+            json.dumps(listing).encode(), listing["index"], ("hidden-keys", "users"), Problem("v2-files-in-pods")
+        )
+
+    with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", size=1) as cluster:
+        (host,) = cluster.hosts
+        v2(host, "PUT", "/a", value="1")
+        root = v2(host, "GET", "/?recursive=true")
+        with monkeypatch.context() as earlier_release:
+            earlier_release.setattr(V2Reader, "read", as_in_0_8)
+            assert balsadm("backup", "run", "--target", tmp_path / "backups").code == 0
+        assert not restore("--dry-run")[1]
+        host.kill()
+        assert not restore("--dry-run")[1]
+        shutil.rmtree(host.data_dir / "member")
+
+        for flags in (("--print", tmp_path / "printed"), ()):
+            refused, is_reported = restore(*flags)
+            assert (refused["code"], is_reported) == (3, True), refused
+            assert refused["next"][0].endswith("--accept-risk")
+        assert not (tmp_path / "printed").exists()
+        assert not (host.data_dir / "member").exists()
+
+        assert restore("--accept-risk")[0]["code"] == 0
+        assert v2(host, "GET", "/a")["value"] == "1"

@@ -6,7 +6,7 @@ the recent events:
 {"Root": {"Path": "/", ..., "Children": {"1": KEYS, "2": USERS}}, ..., "CurrentIndex": 7}
 
 From the API, it is a recursive listing with the index of its response. That lacks the hidden keys and the users.
-`auth_enabled` is optional.
+`auth_enabled` is absent in the backups of 0.8.0.
 
 {"index": 7, "auth_enabled": false, "node": {"dir": true, "nodes": [
     {"key": "/net", "dir": true, "createdIndex": 4, "modifiedIndex": 4, "nodes": [
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from balsad.base.go.timestamps import parse_ns
 from balsad.server.v2store.node import PERMANENT, Node, TtlHeap
@@ -39,6 +39,8 @@ class V2Tree(NamedTuple):
     """Without the directories."""
     listed_index: int
     """The tree's own index is far higher."""
+    is_auth_known: bool
+    """False if it does not record whether authentication was enabled."""
 
 
 def encode_whole(tree: Store) -> bytes:
@@ -53,22 +55,24 @@ def encode_whole(tree: Store) -> bytes:
 
 def build_tree(stored: bytes, now_ns: int = 0) -> V2Tree:
     """The tree that a restored member gets, without the nodes that have expired by `now_ns`. Raises ValueError."""
-    tree = Store()
+    tree, is_auth_known = Store(), True
     try:
         if stored.startswith(_WHOLE):
             recover(tree, stored)
         else:
-            _fill_from_listing(tree, stored)
+            listing = json.loads(stored)
+            _fill_from_listing(tree, listing)
+            is_auth_known = "auth_enabled" in listing
         index = tree.current_index
         tree.delete_expired_keys(now_ns)
         saved = _saved(tree, index + _INDEXES_AHEAD)
     except (SavedStoreError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"not a v2 store: {type(error).__name__} {error}") from error
-    return V2Tree(saved, sum(1 for _ in _files(_keys_of(tree))), index)
+    return V2Tree(saved, sum(1 for _ in _files(_keys_of(tree))), index, is_auth_known)
 
 
-def _fill_from_listing(tree: Store, listing: bytes) -> None:
-    stored, expiring = json.loads(listing), TtlHeap()
+def _fill_from_listing(tree: Store, stored: dict[str, Any]) -> None:
+    expiring = TtlHeap()
     if stored.get("auth_enabled"):
         tree.set_file(_AUTH_SWITCH, "true")  # The listing has no users, but its keys must not be opened to everybody.
     pending = [(_keys_of(tree), stored["node"])]

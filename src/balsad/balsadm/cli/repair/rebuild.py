@@ -189,9 +189,10 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
         raise Problem("folder-not-empty", code=USAGE, path=directory)
-    # `confirm` is called only to show the plan of a dry run and end it. Writing a new directory needs no confirmation.
+    # Writing a new directory needs no confirmation, except of a risk. Here, `confirm` only shows the plan and ends.
+    steps = [context.text("step.print-data", member=member.name, path=directory) for member in members]
     if context.flags.on("dry-run"):
-        context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
+        context.confirm(steps)
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     # The new data gets a revision above this one, so that clients never see the revision go back.
@@ -211,6 +212,9 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     with scratch_dir(os.environ, "restores") as scratch:
         db = os.path.join(scratch, NEW_DB)
         applied = make_db(SourceFile(source.path, source.name, way_back), db, v2)
+        context.output.report(*applied.risks)
+        if applied.risks:
+            context.confirm(steps)
         make_private_directory(directory)
         v2, token = applied.v2, f"restored-{stamp}"
         restored = write_archives(

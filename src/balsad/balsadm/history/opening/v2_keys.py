@@ -33,6 +33,8 @@ class V2State:
     """The tree as in a .snap file; empty if clients have stored nothing in it."""
     is_complete: bool = True
     """False if damaged files may hide later writes."""
+    is_auth_known: bool = True
+    """False if it is from a backup that does not record whether authentication was enabled."""
 
     def lacks(self, other: V2State) -> list[str]:
         """The keys of `other` that are missing here, or have another value."""
@@ -118,7 +120,7 @@ def stored_v2(archive: Archive, point: RestorePoint, request: Request, identitie
                 raise Refusal("v2-copy-damaged", point, part=copy.file, url=archive.target.url) from problem
             skipped.append(problem)
         else:
-            return StoredV2(V2State(tree.saved), copy, skipped)
+            return StoredV2(V2State(tree.saved, is_auth_known=tree.is_auth_known), copy, skipped)
     return StoredV2(V2State(), copy, skipped) if copy is not None and skipped else None
 
 

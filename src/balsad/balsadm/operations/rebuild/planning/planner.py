@@ -174,6 +174,7 @@ class RebuildPlanner:
         """Add to the plan what the rules for going back in time have changed, and record what they rely on."""
         if (applied := self._work.applied) is not None:
             self.output.add_cost(*applied.cost)
+            self.output.report(*applied.risks)
             if applied.leased_count:
                 self.output.result["leased"] = applied.leased_count
             if not plan.survivor or (plan.possible_gap and plan.possible_gap.is_present_served):

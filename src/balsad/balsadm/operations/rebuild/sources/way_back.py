@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.comparing.key_groups import name_keys
 from balsad.balsadm.history.file import reading
@@ -90,6 +91,8 @@ class Applied:
     """The number of the source's keys with leases that are left out or replaced."""
     cost: Sequence[Item] = ()
     """What the plan says about it."""
+    risks: Sequence[Finding] = ()
+    """What the operator must accept."""
 
 
 @dataclass(slots=True)
@@ -179,6 +182,7 @@ def apply_rules(way: WayBack, db: DbFile, v2: V2State) -> Applied:
         kept=KeptHolders(way.time_s, compared, unchanged, judged_v2.unchanged),
         leased_count=len(removed_keys & old.holders.keys()),
         cost=cost,
+        risks=[Finding(id="v2-auth-unknown", remedy="", is_risk=True)] if judged_v2.may_open_keys else [],
     )
 
 

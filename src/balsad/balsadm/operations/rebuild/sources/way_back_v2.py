@@ -59,6 +59,8 @@ class PresentV2:
     """A store with the users; empty if it is not needed, or could not be read."""
     is_root_new: bool = False
     """Whether the users are lost, and `files` has only a root user with the password of balsadm's login."""
+    is_auth_known: bool = False
+    """Whether the cluster, a member or a newer backup shows if the source's cluster had authentication."""
 
 
 class JudgedV2(NamedTuple):
@@ -69,6 +71,8 @@ class JudgedV2(NamedTuple):
     unchanged: dict[bytes, bytes]
     """The present values of Patroni's deciding keys; empty for an absent one."""
     is_root_new: bool = False
+    may_open_keys: bool = False
+    """Whether it has no authentication, and nothing shows that the cluster had none."""
 
 
 def read_present_v2(
@@ -84,17 +88,27 @@ def read_present_v2(
             keys = api.read(b"/")
     if search is None or _has_users(tree := _tree_of(old)):
         return PresentV2(keys, bool(has_auth))
-    files = None
-    if has_auth or (has_auth is None and (old.saved or not serving)):
-        files = _newest_with_users(search.hosts)
-    if files is None and old.saved and (has_auth or not keys):  # the cluster may have lost its users with its keys
+    is_unread = has_auth is None and (old.saved or not serving)
+    stores = _stores_of(search.hosts) if has_auth or is_unread else []
+    with_users = [(state, other) for state, other in stores if other.read_file(_ROOT_USER) is not None]
+    files = max(with_users, key=lambda pair: pair[1].current_index)[0] if with_users else None
+    # A cluster that has none of the source's keys may have lost its users with them.
+    created = _created_indexes(tree)
+    has_source_keys = not created.isdisjoint((key, stored.created_index) for key, stored in keys.items())
+    if files is None and old.saved and (has_auth or not has_source_keys):
         files = _of_backups(search.backups, tree.current_index)
     if files is not None and _has_users(_tree_of(files)):
         return PresentV2(keys, True, files)
     # A backup that could read only the API has the switch without the users. Nobody could log in to repair that.
     if _is_enabled(tree) or (files is not None and _is_enabled(_tree_of(files))):
         return PresentV2(keys, True, _only_root(search.backups.session), is_root_new=True)
-    return PresentV2(keys, bool(has_auth))
+    in_files = any(state.is_complete and not created.isdisjoint(_created_indexes(other)) for state, other in stores)
+    in_backups = files is not None and not with_users and files.is_auth_known
+    return PresentV2(keys, bool(has_auth), is_auth_known=has_source_keys or in_files or in_backups)
+
+
+def _created_indexes(tree: Store) -> set[tuple[bytes, int]]:
+    return {(_key_of(node), node.created_index) for node in _files(tree, KEYS_NAMESPACE)}
 
 
 def _only_root(session: ClusterSession) -> V2State:
@@ -127,19 +141,18 @@ def _of_backups(settings: BackupSettings, source_index: int) -> V2State | None:
     if copy.index % REVISIONS_AHEAD < source_index % REVISIONS_AHEAD:  # each restore skips whole billions
         return None
     with suppress(BackupDamaged):  # which may be why an older one is restored
-        return V2State(read_v2_copy(target.archive, stored, copy, target.settings.identities()).saved)
+        tree = read_v2_copy(target.archive, stored, copy, target.settings.identities())
+        return V2State(tree.saved, is_auth_known=tree.is_auth_known)
     return None
 
 
-def _newest_with_users(hosts: Sequence[MemberHost]) -> V2State | None:
+def _stores_of(hosts: Sequence[MemberHost]) -> list[tuple[V2State, Store]]:
     def read(host: MemberHost) -> V2State:
         with suppress(Problem, OSError):  # the data gate says which files are unreadable
             return read_member_v2(host, fingerprint(host))
         return V2State()
 
-    stores = [(state, _tree_of(state)) for state in on_all(hosts, read) if state.saved]
-    with_users = [(state, tree) for state, tree in stores if tree.read_file(_ROOT_USER) is not None]
-    return max(with_users, key=lambda pair: pair[1].current_index)[0] if with_users else None
+    return [(state, _tree_of(state)) for state in on_all(hosts, read) if state.saved]
 
 
 def judge_v2(old: V2State, present: PresentV2, *, restores_leases: bool) -> JudgedV2:
@@ -186,7 +199,8 @@ def judge_v2(old: V2State, present: PresentV2, *, restores_leases: bool) -> Judg
     deciding = (scope + name for scope in judgement.scopes for name in patroni.DECIDING)
     unchanged = {key: present_values.get(key, b"") for key in deciding} if present.keys else {}
     state = V2State(save(tree), old.is_complete) if is_changed else old
-    return JudgedV2(state, judgement, held, unchanged, present.is_root_new)
+    may_open_keys = not (old.is_auth_known or present.is_auth_known or _is_enabled(tree))
+    return JudgedV2(state, judgement, held, unchanged, present.is_root_new, may_open_keys)
 
 
 def _keep_users(tree: Store, present: V2State) -> None:
