@@ -158,7 +158,7 @@ POINT: Final = {
     "delivered": {
         "revision": int,
         "evidence": str,
-        **dict.fromkeys(("backup", "time", "timeline", "target"), Maybe(str)),
+        **dict.fromkeys(("backup", "time", "time_after", "time_before", "timeline", "target"), Maybe(str)),
     },
 }
 _PREFIXES: Final = [{"prefix": str, "count": int}]

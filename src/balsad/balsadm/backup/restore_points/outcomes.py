@@ -49,13 +49,15 @@ class RestorePoint:
     chain: Chain
     time_ms: int = 0
     """When the cluster was first seen at the revision; 0 if unknown."""
+    since_ms: int = 0
+    """If the change was stored late, it was made at some time between this and `time_ms`."""
 
     @property
     def revision(self) -> int:
         return self.chain.revision
 
     def proved_by(self, evidence: Evidence) -> ExactPoint:
-        return ExactPoint(self.stored, self.chain, self.time_ms, evidence=evidence)
+        return ExactPoint(self.stored, self.chain, self.time_ms, self.since_ms, evidence=evidence)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -248,7 +248,7 @@ def time_of_stored(sources: Sources, name: str, revision: int) -> tuple[float, P
 
     def read(source: BackupSource, request: Request) -> tuple[float, Period]:
         point = source.resolve(request)
-        return source.last_current_s(replace(point, time_ms=source.time_of(point)), request), _period(source, point)
+        return source.last_current_s(source.with_time(point), request), _period(source, point)
 
     request = replace(request_for(sources, name), revision=revision, needs_users=False)
     return from_backups(sources, load_targets(sources.backups, name, scope=RESTORABLE), request, read)

@@ -57,7 +57,10 @@ def record_request(output: Reporter, request: Request) -> None:
 def record_delivery(output: Reporter, history: ClusterHistory, point: ExactPoint) -> None:
     """Add the delivered point to the JSON output."""
     fields = {"timeline": point.stored.label, "revision": point.revision, "backup": point.chain.users_base.name}
-    if point.time_ms:
+    if point.since_ms:
+        fields |= {"time_after": time_text(point.since_ms, exact=True)}
+        fields |= {"time_before": time_text(point.time_ms, exact=True)}
+    elif point.time_ms:
         fields["time"] = time_text(point.time_ms, exact=True)
     output.result["delivered"] = {**fields, "evidence": str(point.evidence), "target": redact(history.url)}
 
@@ -87,6 +90,9 @@ def report_point(output: Reporter, history: ClusterHistory, request: Request, po
         output.note_detail(
             f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision
         )
+    elif point.since_ms:
+        period = period_text(output.text, Period(point.since_ms, point.time_ms))
+        output.add_note("restore.moment-period", revision=point.revision, period=period)
     elif point.time_ms:
         text_id = "restore.moment" if output.shows_details or request.revision else "restore.moment-brief"
         output.add_note(text_id, revision=point.revision, time=time_text(point.time_ms))

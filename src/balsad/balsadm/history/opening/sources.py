@@ -234,23 +234,23 @@ class BackupSource:
         """Read the records of a segment that relate its revisions to times."""
         return self.store_of(stored).moments(segment)
 
-    def time_of(self, point: RestorePoint) -> int:
-        """When the revision of a restore point was reached; 0 if that is not stored."""
+    def with_time(self, point: ExactPoint) -> ExactPoint:
+        """Add when the revision of a restore point was reached, if that is stored."""
         if point.time_ms:
-            return point.time_ms
-        segments = point.stored.usable_segments
+            return point
+        segments, base = point.stored.usable_segments, point.chain.base
         holder = next((segment for segment in segments if segment.first <= point.revision <= segment.last), None)
         if holder is None:
-            return point.chain.base.time_ms if point.revision == point.chain.base.revision else 0
+            return replace(point, time_ms=base.time_ms) if point.revision == base.revision else point
         with suppress(*UNREADABLE):
-            moment = time_of_revision(self._moments(point.stored, holder), point.revision)
-            return moment.time_ms if moment else 0
-        return 0
+            if moment := time_of_revision(self._moments(point.stored, holder), point.revision):
+                return replace(point, time_ms=moment.time_ms, since_ms=moment.since_ms)
+        return point
 
     def last_current_s(self, point: RestorePoint, request: Request) -> float:
         """When the cluster is last known to have had the state of a point. It may have been idle since a write."""
         base = point.chain.base
-        reached_ms = point.time_ms or (base.time_ms if base.revision == point.revision else 0)
+        reached_ms = point.since_ms or point.time_ms or (base.time_ms if base.revision == point.revision else 0)
         seen_ms = last_seen_ms(self.history, point.stored, Reached(point.revision, reached_ms))
         if known_ms := max(request.time_ms or 0, reached_ms, seen_ms):
             return known_ms / 1000
@@ -291,7 +291,7 @@ class BackupSource:
                     self._exclude([base], [])
             if request.needs_users:
                 self._correct_leases(request, point, built.unknown_leases, path)
-            yield replace(point, time_ms=self.time_of(point)), path
+            yield self.with_time(point), path
 
     def _correct_leases(self, request: Request, point: RestorePoint, unknown: set[int], path: str) -> None:
         """Give the built db the leases of its point. `unknown` are those whose TTL the chain's segments lack."""

@@ -63,6 +63,7 @@ TEXTS: Final[dict[str, str]] = {
     "follow.verification-failed": "Verification of the changes before {name} failed: {reason}",
     "restore.progress": "Reading the backup",
     "restore.moment": "Revision {revision}, reached at {time}.",
+    "restore.moment-period": "Revision {revision}, reached {period}. It was stored late, so the exact time is unknown.",
     "restore.moment-brief": "This backup has the data as of {time}.",
     "restore.moment-timeless": "Revision {revision}. The time at which it was reached is not stored.",
     "restore.moment-after": "Not included: the stored revisions {first} to {last}, until {time}.",

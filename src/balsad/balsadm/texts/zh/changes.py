@@ -63,6 +63,7 @@ TEXTS: Final[dict[str, str]] = {
     "follow.verification-failed": "{name} 之前的变更未通过验证：{reason}",
     "restore.progress": "正在读取备份",
     "restore.moment": "修订版本 {revision}，产生于 {time}。",
+    "restore.moment-period": "修订版本 {revision}，产生于 {period}。它是延迟存储的，因此确切时间未知。",
     "restore.moment-brief": "此备份包含截至 {time} 的数据。",
     "restore.moment-timeless": "修订版本 {revision}。其产生时间未存储。",
     "restore.moment-after": "不包含已存储的修订版本 {first} 至 {last}（截至 {time}）。",

@@ -27,6 +27,7 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.storage import schema
 from balsad.testing import Member
 from tests.kit.balsadm.backup_places import PLACES
+from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.following import Archiving, archiving, keys_of, rows_of
 
 pytestmark = pytest.mark.slow
@@ -356,3 +357,6 @@ def test_only_the_time_after_the_last_segment_is_unknown_after_a_kill(
         running.wait_until_stored(missed)
 
     assert running.history().timelines[0].delays[-1].since_ms >= before.segments[-1].time_ms
+    flags = ("--at", missed, "--target", target.url, "--to-file", tmp_path / "late.db", "-w", "json")
+    delivered = balsadm("restore", *flags).json["result"]["delivered"]
+    assert [name for name in delivered if name.startswith("time")] == ["timeline", "time_after", "time_before"]
