@@ -15,7 +15,7 @@ from balsad.ctl.command import Command
 
 
 def commands() -> list[Command]:
-    back = [point("to"), point("until"), switch("deleted-only"), switch("prefix")]
+    back = [point("to"), point("until"), switch("deleted-only"), switch("undelete"), switch("prefix")]
     back += [switch("without-lease"), switch("restore-leases"), number("max-txn-ops", 128)]
     origin = {name: Maybe(str) for name in ("time", "time_after", "time_before", "timeline")}
     return [

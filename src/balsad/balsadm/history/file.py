@@ -174,6 +174,20 @@ class FileState:
                     deleted.setdefault(revision, []).append(key)
         return deletions_of(deleted)
 
+    async def replay(
+        self, name: bytes, after: int, add: Callable[[bytes, KeyValue | None], None], *, is_prefix: bool
+    ) -> bool:
+        """Pass each change after a revision to `add`, with None for a deletion. Returns False if some are compacted."""
+
+        def read() -> bool:
+            with reading(self._path):
+                for key, row in self._scan_rows(name):
+                    if int.from_bytes(row[:8]) > after and (is_prefix or key == name):
+                        add(key, None if len(row) > _REVISION_BYTES else self._read(row))
+                return self.compacted <= after
+
+        return await self.run(read)
+
     def _read(self, row: bytes) -> KeyValue:
         stored = self._view.get(schema.KEY, row)
         assert stored is not None, "a row of this file"

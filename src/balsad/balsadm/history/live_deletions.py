@@ -9,6 +9,7 @@ Only a watch names the keys that a request has deleted, but it makes the server 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
@@ -17,7 +18,7 @@ from balsad.balsadm.history.live import CALL_S, coarse_to_fine, first_revision
 from balsad.balsadm.history.state import LOOP_KEYS_MIN, Deletion, deletions_of, merge_loops
 from balsad.client import Client, prefix_end
 from balsad.client.errors import CallTimeoutError
-from balsad.client.messages import WatchCreateRequest
+from balsad.client.messages import Event, KeyValue, WatchCreateRequest
 from balsad.errors import CompactedError
 
 RECENT_REVISIONS: Final = 5000
@@ -79,11 +80,37 @@ def _joined(spans: list[_Span]) -> list[_Span]:
 async def _watch(client: Client, start: bytes, end: bytes, span: _Span) -> dict[int, list[bytes]] | None:
     """The keys that each revision of a span has deleted; None if the server no longer has them, or is too slow."""
     deleted: dict[int, list[bytes]] = {}
+
+    def add(event: Event) -> None:
+        deleted.setdefault(event.kv.mod_revision, []).append(event.kv.key)
+
+    return deleted if await _read_events(client, start, end, span, [WatchCreateRequest.NOPUT], add) else None
+
+
+async def replay_events(
+    client: Client, start: bytes, end: bytes, revisions: range, add: Callable[[bytes, KeyValue | None], None]
+) -> bool:
+    """Pass each change of a range of keys to `add`, with None for a deletion. Returns whether it got all."""
+    first, last = revisions[0], revisions[-1]
+    try:
+        before = (await client.kv.get(start, end, revision=last - 1, count_only=True, timeout=CALL_S)).count
+    except CompactedError:
+        return False
+    after = (await client.kv.get(start, end, revision=last, count_only=True, timeout=CALL_S)).count
+
+    def on_event(event: Event) -> None:
+        add(event.kv.key, None if event.type == Event.DELETE else event.kv)
+
+    return await _read_events(client, start, end, _Span(first, last, last if after < before else 0), [], on_event)
+
+
+async def _read_events(
+    client: Client, start: bytes, end: bytes, span: _Span, filters: Sequence[int], add: Callable[[Event], None]
+) -> bool:
+    """Pass the events of a span to `add`. Returns False if the server no longer has them, or is too slow."""
     newest, quiet_s = 0, 0.0
     # Without `require_leader` it uses another stream than other watches, which would also get its progress reports.
-    watcher = client.watch.watch(
-        start, end, revision=span.first, filters=[WatchCreateRequest.NOPUT], fragment=True, require_leader=False
-    )
+    watcher = client.watch.watch(start, end, revision=span.first, filters=filters, fragment=True, require_leader=False)
     try:
         while newest < span.last and quiet_s < (CALL_S if newest < span.known else _QUIET_S_MAX):
             try:
@@ -95,17 +122,17 @@ async def _watch(client: Client, start: bytes, end: bytes, span: _Span) -> dict[
                 continue
             if response is None or response.canceled:
                 if watcher.error is None or isinstance(watcher.error, CompactedError):
-                    return None
+                    return False
                 raise watcher.error
             for event in response.events:
                 newest, quiet_s = event.kv.mod_revision, 0.0
                 if newest <= span.last:
-                    deleted.setdefault(newest, []).append(event.kv.key)
+                    add(event)
             if not response.events and not response.created and newest >= span.known:
                 break  # The server has sent everything.
     finally:
         watcher.cancel()
-    return deleted if newest >= span.known else None
+    return newest >= span.known
 
 
 async def _falls(client: Client, prefix: bytes, oldest: int, newest: int, limit: int) -> list[Deletion]:

@@ -11,6 +11,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history.changes import Difference, differences
 from balsad.balsadm.history.kubernetes.objects import ROOT
+from balsad.balsadm.history.last_versions import last_versions
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State, shown_key
 from balsad.balsadm.history.writing.deletion_log import deleted_since
@@ -26,6 +27,8 @@ class Undone(Enum):
     ALL = auto()
     ALL_BUT_CREATIONS = auto()
     DELETIONS = auto()
+    EACH_DELETION = auto()
+    """Like `DELETIONS`, but a key returns as it was just before its deletion, even if the old state lacks it."""
 
 
 class Rollback(Selection):
@@ -69,7 +72,8 @@ class Rollback(Selection):
 
     async def differences(self) -> AsyncIterator[Difference]:
         now = await LiveState.at(self._client, self.prefix)
-        changes = self._wanted(self._until or now)
+        wanted = self._last_versions if self._undone is Undone.EACH_DELETION else self._wanted
+        changes = wanted(self._until or now)
         async for change in changes if self._until is None else self._untouched(changes, self._until, now):
             yield change
 
@@ -89,6 +93,13 @@ class Rollback(Selection):
                 self.newer.append(change.key)
             elif self._undone is not Undone.DELETIONS or change.new is None:
                 yield change
+
+    async def _last_versions(self, later: State) -> AsyncIterator[Difference]:
+        """Yield the last version of each key that was deleted up to a later state, and that is absent there."""
+        earlier = [change.old async for change in self._wanted(later) if change.old and change.new is None]
+        versions = await last_versions(self._client, self.old, later, self.prefix, earlier, is_prefix=self.is_prefix)
+        for key in sorted(versions):
+            yield Difference(key, versions[key], None)
 
     async def _untouched(
         self, changes: AsyncIterator[Difference], until: State, now: LiveState

@@ -102,7 +102,8 @@ class _PageRollback(Rollback):
         earlier = None if self.is_prefix or self._until else await self._before_deletion()
         changes = super().differences() if earlier is None else _single(earlier)
         async for change in changes:
-            if not self.is_prefix and self._undone is Undone.DELETIONS:
+            is_from_old = change.old is not None and change.old.mod_revision <= self.old.revision
+            if not self.is_prefix and is_from_old and self._undone is Undone.EACH_DELETION:
                 intact = await self._before_deletion()
                 change = change if intact is None else Difference(change.key, intact.old, change.new)
             if change.new is not None and change.old is not None and size_bytes < PRESENT_BYTES_MAX:
@@ -145,7 +146,7 @@ async def _plan(visit: Visit) -> Page:
     async def read_quota(member: MemberStatus) -> int | None:
         return await asyncio.to_thread(visit.visitor.read_quota, member)
 
-    undone = Undone.DELETIONS if visit.query.text("only") == "deleted" else Undone.ALL
+    undone = Undone.EACH_DELETION if visit.query.text("only") == "deleted" else Undone.ALL
     source = await verified(opened.state)
     selection = _PageRollback(visit.client, source, name, is_prefix=not key, undone=undone, until=until)
     keys = await OldKeys.plan(visit.client, selection, WriteOptions(), read_quota)
@@ -165,7 +166,7 @@ async def _plan(visit: Visit) -> Page:
         present=selection.present,
         sources=[opened] if later is None else [opened, later],
         url=link("/rollback", **visit.query.parameters),
-        undoes_deletion=undone is Undone.DELETIONS,
+        undoes_deletion=undone is Undone.EACH_DELETION,
     )
     return await asyncio.to_thread(preview_page, visit, preview, visit.visitor.plans.add(preview))
 

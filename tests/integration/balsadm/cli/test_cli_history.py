@@ -236,6 +236,49 @@ def test_rollback_shows_its_plan_and_restores_the_old_values(own: tuple[Member, 
     assert balsadm("get", "/apple", *connection).out == "bad\n"
 
 
+@pytest.mark.parametrize("source", ["cluster", "backup", "compacted"])
+def test_the_undo_of_a_loop_returns_the_keys_as_they_were_when_it_deleted_them(source: str, tmp_path: Path) -> None:
+    def pod(**metadata: str) -> str:
+        return json.dumps({"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "a", **metadata}})
+
+    async def work(client: Client) -> int:
+        for number in range(12):
+            await client.kv.put(f"/app/{number}", "old")
+        for number in range(10):
+            await client.kv.delete(f"/app/{number}")
+        for _ in range(2):
+            await client.kv.put("/app/lock", "")
+            await client.kv.delete("/app/lock")
+        await client.kv.put("/app/10", "rewritten")
+        await client.kv.put("/app/11", pod(uid="intact"))
+        await client.kv.put("/app/11", pod(deletionTimestamp="2026-12-18T15:00:00Z"))
+        middle = (await client.kv.put("/app/new", "created")).header.revision
+        for key in ("/app/10", "/app/11", "/app/new"):
+            await client.kv.delete(key)
+        return middle
+
+    with Member() as member:
+        middle, connection = member.call(work), ("--endpoints", member.endpoint)
+        listed = balsadm("history", "/app/", *connection).out
+        advice = listed[listed.index("balsadm ") :].splitlines()[0].split()[1:]
+        if source != "cluster":
+            advice += ["--target", str(tmp_path / "target")]
+            name = balsadm("backup", "run", *advice[-2:], *connection, "-w", "json").json["result"]["name"]
+            member.call(lambda client: client.kv.compact(middle))
+            for flag in ("--to", "--until") if source == "backup" else ("--to",):
+                advice[advice.index(flag) + 1] = f"backup:{name}@{advice[advice.index(flag) + 1]}"
+
+        done = balsadm(*advice, "--yes", "-w", "json").json
+        kvs = member.call(lambda client: client.kv.get("/app/", prefix=True)).kvs
+
+    values = {kv.key.decode().removeprefix("/app/"): kv.value.decode() for kv in kvs}
+    if source == "compacted":
+        assert (done["code"], done["findings"][-1]["id"], values) == (3, "undelete-without-history", {})
+    else:
+        old = dict.fromkeys(map(str, range(10)), "old")
+        assert values == {**old, "10": "rewritten", "11": pod(uid="intact"), "new": "created"}, done
+
+
 def test_rollback_names_the_version_from_before_an_object_was_being_deleted(own: tuple[Member, int]) -> None:
     member, _ = own
     key = "/registry/configmaps/test/a"

@@ -119,7 +119,8 @@ def _suggest_undo(context: Context, prefix: bytes, deletions: Sequence[Deletion]
     name = prefix if largest.first == largest.last or b"\0" in largest.prefix else largest.prefix
     flags = context.given("target", "target-option", "identity", "timeline")
     points = ("--to", before, "--until", after)
-    command = balsadm("rollback", os.fsdecode(name), "--prefix", *points, "--deleted-only", *flags)
+    mode = "--deleted-only" if largest.first == largest.last else "--undelete"
+    command = balsadm("rollback", os.fsdecode(name), "--prefix", *points, mode, *flags)
     text_id = "past.deletions-next" if largest.first == largest.last else "past.loop-next"
     context.output.say(text_id, revision=largest.first, last=largest.last, command=context.output.advice(command))
 

@@ -42,6 +42,8 @@ def rollback(context: Context) -> None:
         until = files.enter_context(open_point(context.sources, until_point, name)) if until_point else None
         old = files.enter_context(open_point(context.sources, when, name))
         undone = Undone.DELETIONS if context.flags.on("deleted-only") else Undone.ALL
+        if context.flags.on("undelete"):
+            undone = Undone.EACH_DELETION
         source = session.call(verified(old))
         end = None if until is None else session.call(verified(until))
         selection = Rollback(session.client, source, name, is_prefix=is_prefix, undone=undone, until=end)

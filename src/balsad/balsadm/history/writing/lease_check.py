@@ -83,6 +83,8 @@ class _PatroniValues:
             self.old |= _values(await read_scope(self._old_state, scope))
             self.present |= _values(await read_scope(now, scope))
         if found:
+            # The undo of a loop may write versions that are newer than the old state.
+            self.old |= {key: kv.value for key, kv in old.items() if patroni.scope_of(key) in found}
             self._scopes |= found
             await self._old_state.keys(self._prefix)  # a file remembers only its last listing
 
