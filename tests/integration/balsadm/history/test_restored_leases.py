@@ -60,6 +60,28 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         assert restored("--restore-leases")[0] == leases
 
 
+def test_a_key_that_a_restore_leaves_out_is_no_sign_of_another_history(tmp_path, monkeypatch):
+    def claims_other_history():
+        plan = balsadm("restore", snapshot, "--dry-run", "-v")
+        assert plan.code == 0 and "without renewal: /lock" in plan.out, plan
+        return "another history" in plan.out
+
+    snapshot = tmp_path / "snapshot.db"
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        with Client([cluster[0].client_url]) as client:
+            client.kv.put("/data", "1")
+            client.kv.put("/lock", "1", lease=client.lease.grant(600).ID)
+        save_snapshot(cluster[0].client_url, snapshot)
+        os.utime(snapshot, (time.time() - HOUR_S,) * 2)
+        cluster[0].stop()
+        at_same_revision = claims_other_history()
+        cluster[0].start()
+        cluster.put("/later", "1", cluster[0])
+        cluster[0].stop()
+
+        assert (at_same_revision, claims_other_history()) == (False, False)
+
+
 def test_a_restore_keeps_the_order_of_an_election_and_undoes_a_deleted_registry(tmp_path, monkeypatch):
     snapshot = tmp_path / "snapshot.db"
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:

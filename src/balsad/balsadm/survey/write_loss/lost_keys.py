@@ -21,6 +21,7 @@ The last two are often harmless: a member that was stopped yesterday has old val
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 
 from balsad.balsadm.history.comparing.comparison import Comparison
 from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
@@ -69,6 +70,14 @@ def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, comparison: Co
 
 def _are_writes_of_other_history(estimate: Kept, member: DataPosition, comparison: Comparison) -> bool:
     """Whether a member with lost writes has branched off from the kept data. Otherwise, it is just ahead of it."""
+    if edited := estimate.edited_keys():
+        ours, theirs = comparison.ours, comparison.theirs
+        if all(
+            key in edited for key in chain(ours.own, ours.deleted, theirs.own, theirs.deleted, comparison.conflicts)
+        ):
+            return False
+        if predicts_lost_keys(estimate, member):  # an edited key may be the only witness
+            return not comparison.is_related
     if predicts_lost_keys(estimate, member):
         return not comparison.ours.may_be_earlier_state  # both are possible, so the keys decide
     return True  # the estimate would have noticed a member that is just ahead

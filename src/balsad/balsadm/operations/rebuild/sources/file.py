@@ -85,7 +85,8 @@ class FileSource(RebuildSource[SourceFile]):
         return []
 
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
-        return KeptSnapshot(self.plan.mark, positions)
+        applied = self._work.applied
+        return KeptSnapshot(self.plan.mark, positions, frozenset() if applied is None else applied.edited_keys)
 
     def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
         return self._work.v2.losses(hosts, positions, read_kept(self._journal.directory), source_log=None)
