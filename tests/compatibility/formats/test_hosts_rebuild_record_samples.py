@@ -54,3 +54,8 @@ def test_the_predecessors_are_read_where_a_record_has_them():
 def test_only_a_record_that_says_so_marks_a_learner_as_a_voter():
     assert parse_record((SAMPLES / "0.9.0/balsad-settled").read_text()).is_voter
     assert not parse_record(SETTLED).is_voter
+
+
+def test_only_a_record_that_says_so_is_of_a_restore():
+    assert parse_record((SAMPLES / "0.9.0/balsad-settled-restore").read_text()).rebuild.is_restore
+    assert not parse_record(SETTLED).rebuild.is_restore

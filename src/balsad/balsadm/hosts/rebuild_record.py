@@ -2,7 +2,8 @@
 
     {"operation": "20270104T191500Z", "machine": "n1", "cluster_id": "8e9e05c52164694d", "revision": 1000000041,
      "replaced_id": "cdf818194e3a8c32", "predecessor_ids": ["cdf818194e3a8c32"], "first_member": "n1",
-     "members": [{"name": "n1", "peer_urls": [...]}, ...], "waiting": ["n2", "n3"], "checksum": "1a2b3c4d"}
+     "members": [{"name": "n1", "peer_urls": [...]}, ...], "waiting": ["n2", "n3"], "is_restore": false,
+     "checksum": "1a2b3c4d"}
 
 data_origin.py stores it in the new data, and retirement.py on the hosts that have none. A record whose checksum does
 not match was damaged or edited, and counts as unknown.
@@ -42,6 +43,8 @@ class RebuildRecord:
     """The planned members."""
     waiting: tuple[str, ...] = ()
     """The names of those that were not yet recorded as joined, replaced or removed."""
+    is_restore: bool = False
+    """Whether the data is from a backup or a file, and not from a surviving member."""
 
     def after_joins(self, listed: Iterable[KnownMember]) -> RebuildRecord:
         """Stop waiting for the voters in a past member list of the new cluster. They may have been added by hand."""

@@ -35,7 +35,7 @@ from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.invocation.repairs.start import hung_members, start_stopped
-from balsad.balsadm.operations.engine.control_planes import ControlPlanes
+from balsad.balsadm.operations.engine.control_planes import ControlPlanes, advice_after_rebuild
 from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
@@ -359,7 +359,9 @@ class Recovery:
     def _advise_on_clients(self, report: Examination) -> None:
         """Give the advice with which the interrupted rebuild would have ended. balsadm restarts Kubernetes itself."""
         if all(member.installer is not Installer.KUBEADM for member in report.facts.installations.values()):
-            self.output.show(Report(later_steps=[NextStep(Note("clients.after-rebuild", {}))]))
+            rebuild = report.facts.unfinished_rebuild
+            advice = advice_after_rebuild(ControlPlanes(), has_gone_back=rebuild is not None and rebuild.is_restore)
+            self.output.show(Report(later_steps=advice))
 
     def _restart_control_planes(self, report: Examination, action: RestartControlPlanes) -> None:
         hosts = tuple(report.facts.installations[name].host for name in action.members)

@@ -103,6 +103,17 @@ def test_a_repair_that_another_machine_has_finished_is_not_advised_again(tmp_pat
         assert start["action"] is None
 
 
+def test_another_machine_that_finishes_a_restore_says_to_restart_the_applications(tmp_path, monkeypatch):
+    with without_majority(tmp_path, monkeypatch, size=2) as cluster:
+        snapshot = shutil.copy(cluster[0].data_dir / "member/snap/db", tmp_path / "saved.db")
+        with monkeypatch.context() as patch:
+            patch.setattr(later_members, "add_member", Mock(side_effect=KeyboardInterrupt))
+            run("restore", str(snapshot), "--yes", code=4)
+
+        with another_machine(cluster, monkeypatch):
+            assert balsadm("recover", "--yes").out.count("Restart the applications") == 1
+
+
 def test_another_machine_changes_nothing_while_the_rebuild_runs_or_a_record_is_edited(tmp_path, monkeypatch):
     monkeypatch.setattr(TIMING, "lock_ttl_s", 12)
     with without_majority(tmp_path, monkeypatch, size=2) as cluster:

@@ -194,6 +194,7 @@ class ClusterPlan:
                 for host in self.joining_hosts
             ),
             waiting=tuple(host.name for host in self.later_hosts),
+            is_restore=not self.survivor,
         )
 
     def with_survivor(self, name: str) -> ClusterPlan:

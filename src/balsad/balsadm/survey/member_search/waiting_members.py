@@ -177,6 +177,7 @@ def _with_unfinished(
         cluster_id=record.cluster_id,
         waiting=tuple(waiting),
         control_planes=tuple(unrestarted),
+        is_restore=record.is_restore,
     )
     repair = facts.repair or _running_operation(sources, [*local, *listed], depth)
     return replace(facts, unfinished_rebuild=unfinished, repair=repair)

@@ -38,6 +38,7 @@ class UnfinishedRebuild:
     waiting: tuple[WaitingMember, ...] = ()
     control_planes: tuple[str, ...] = ()
     """The voters on whose hosts it has not restarted Kubernetes. Only a thorough survey finds them."""
+    is_restore: bool = False
 
     @property
     def names(self) -> tuple[str, ...]:
