@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.change_tracking import mark_confirmed
 from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand, balsadm
-from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, V2RootNeeded
+from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, UserWanted, V2RootNeeded, WrongPassword
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
 from balsad.balsadm.output.report import Report
@@ -241,7 +241,21 @@ class Context:
         except V2RootNeeded as problem:
             self.output.fail(problem.suggest(self.repeated("--user", "root")))
         except FAILURES as error:
-            self.output.fail(self.session.problem_of(error))
+            self.output.fail(self._with_unfinished_restore(self.session.problem_of(error)))
+
+    def _with_unfinished_restore(self, problem: Problem) -> Problem:
+        """Explain a rejected login by the restore that has brought back other users, and waits for one of them."""
+        if not isinstance(problem, WrongPassword | UserWanted):
+            return problem
+        from balsad.balsadm.base.journal import unfinished
+        from balsad.balsadm.base.state_dir import state_dir
+        from balsad.balsadm.operations.rebuild.plan import RebuildStep
+
+        with suppress(Problem, OSError):  # the login is then all that is known
+            for journal in unfinished(state_dir(os.environ, "repairs"), self.session.connection.title):
+                if RebuildStep.PLACE in journal.done and not journal.is_held:
+                    return Problem("restored-unverified", code=problem.code, reason=problem.facts["reason"])
+        return problem
 
     def confirm(self, steps: Sequence[str]) -> None:
         """Show the numbered plan and have the cluster's name typed, or `yes` if it has none.

@@ -209,6 +209,11 @@ def test_a_restore_of_another_password_says_what_is_missing(
         done = balsadm("restore", source, "--user=root:new", "--yes", "-w", "json", FAST)
 
         assert (done.code, done.json["findings"][-1]["id"]) == (4, "restored-unverified")
+        assert "login-goes-back" in [finding["id"] for finding in done.json["findings"]]
+        for command in ("status", "recover"):
+            later = balsadm(command, "--user=root:new", "-w", "json").json
+            assert later["findings"][-1]["id"] == "restored-unverified"
+            assert later["next"][0].endswith("recover resume")
         assert balsadm("recover", "resume", "--user=root:old").code == 0
 
 

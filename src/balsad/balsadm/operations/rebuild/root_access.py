@@ -21,7 +21,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
-from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth
+from balsad.balsadm.operations.rebuild.sources.present_auth import StoredAuth, read_auth
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.base.small_files import read_small_file
 from balsad.server.offline.db_store import FileBuckets
@@ -46,6 +46,19 @@ def has_root_role(session: ClusterSession, buckets: FileBuckets | StoredAuth) ->
     if login and not matches(password.encode(errors="surrogateescape"), user.password):
         return False
     return b"root" in user.roles
+
+
+def loses_login(session: ClusterSession, db: str) -> bool:
+    """Whether a db file has authentication, and not balsadm's user with its password. Raises Problem."""
+    from balsad.server.auth.passwords import matches
+    from balsad.server.auth.users import decode_user, encode_name
+
+    auth = read_auth(db)
+    if not auth.is_enabled or not session.connection.user:
+        return False
+    login, password = login_of(session.connection, session.console)
+    row = auth.get(schema.AUTH_USERS, encode_name(login))
+    return row is None or not matches(password.encode(errors="surrogateescape"), decode_user(row).password)
 
 
 def _common_name(path: str) -> str:

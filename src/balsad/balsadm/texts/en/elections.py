@@ -29,6 +29,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.new-v2-root": "Authentication of the v2 API stays enabled, but its users and roles are lost. Only root can log in, with the password that you have given: create the others again.",
     "problem.v2-users-unread": "The v2 API has authentication and the source has none, so its present users must be kept, but no member's files could be read. Nothing was changed. Restore on a machine that reaches the members' hosts, and without `restore --print`.",
     "problem.v2-root-needed": "The v2 API had authentication, but neither the backup nor a member has its users. Nothing was changed. To keep it enabled, give the password that its user root gets, with `--user root`.",
+    "finding.login-goes-back": "The restored data does not accept the password that balsadm uses for {about}. To finish the restore, you need the password of that time, or another user with the role root. Backups fail until the password is set again.",
     "finding.v2-auth-unknown": "This backup does not record whether the v2 API had authentication, and no member shows it. The restored cluster has none: every client can read and write all v2 keys, until you create the users and enable it.",
     "finding.salvage-without-auth": "The salvaged data of {about} has authentication off, but the damage may have turned it off. No other member or backup has its users, so every client could read all keys.",
     "restore.skips-damaged": "The newer backup {name} cannot be used, because a file of it is missing or damaged.",

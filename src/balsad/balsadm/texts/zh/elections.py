@@ -29,6 +29,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.new-v2-root": "v2 API 的认证保持启用，但它的用户和角色已丢失。只有 root 可以用你提供的密码登录：请重新创建其他用户和角色。",
     "problem.v2-users-unread": "v2 API 已启用认证而数据源没有，因此必须保留当前的用户，但无法读取任何成员的文件。未做任何更改。请在能访问成员主机的机器上恢复，且不要使用 `restore --print`。",
     "problem.v2-root-needed": "v2 API 曾启用认证，但备份和成员中都没有它的用户。未做任何更改。为保持认证启用，请用 `--user root` 提供其 root 用户将使用的密码。",
+    "finding.login-goes-back": "恢复后的数据不接受 balsadm 为 {about} 使用的密码。要完成恢复，需要当时的密码，或另一个具有 root 角色的用户。在重新设置密码之前，备份会失败。",
     "finding.v2-auth-unknown": "该备份没有记录 v2 API 是否启用了认证，也没有成员能表明这一点。恢复后的集群没有认证：在你创建用户并启用认证之前，任何客户端都可以读写所有 v2 键。",
     "finding.salvage-without-auth": "从 {about} 抢救出的数据未启用认证，但这可能是损坏造成的。其他成员和备份中都没有它的用户，因此任何客户端都将能读取所有键。",
     "restore.skips-damaged": "无法使用较新的备份 {name}，因为它有文件缺失或损坏。",

@@ -47,6 +47,7 @@ from balsad.balsadm.operations.rebuild.planning.source_report import ChosenSurvi
 from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
 from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving, unasked_urls
 from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_forgotten_members
+from balsad.balsadm.operations.rebuild.root_access import loses_login
 from balsad.balsadm.operations.rebuild.route import (
     Reason,
     Route,
@@ -58,7 +59,7 @@ from balsad.balsadm.operations.rebuild.route import (
 from balsad.balsadm.operations.rebuild.sources.file import FileSource, SourceFile
 from balsad.balsadm.operations.rebuild.sources.interface import Workspace, refusing
 from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try
-from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch, has_auth
+from balsad.balsadm.operations.rebuild.sources.present_auth import UserSearch, read_auth
 from balsad.balsadm.operations.rebuild.sources.survivor import SurvivorSource
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.operations.rebuild.sources.thorough_rebuild import SurvivorDamagedError
@@ -315,7 +316,7 @@ class RebuildPlanner:
         )
         plan = self._make_data(plan, source, choose_route(plan, plan.members[0], None, is_small=lambda: False))
         may_have_had_auth = salvaged.may_lack_auth or (is_partial and bool(self.session.connection.user))
-        if may_have_had_auth and not has_auth(self.journal.path(NEW_DB)):
+        if may_have_had_auth and not read_auth(self.journal.path(NEW_DB)).is_enabled:
             self.output.report(Finding(id="salvage-without-auth", about=host.name, remedy="", is_risk=True))
         shutil.rmtree(self.journal.path(COPY))  # `salvage` has fetched it, and `make_data` was its last reader
         return plan
@@ -341,6 +342,8 @@ class RebuildPlanner:
             restores_leases=self.request.restores_leases,
         )
         plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, way_back, v2=snapshot.v2), route)
+        if not plan.lacks_root and loses_login(self.session, self.journal.path(NEW_DB)):
+            self.output.find("login-goes-back", about=self.session.connection.user_name)
         if plan.drops_v2_keys:
             self.output.find(
                 "v2-stored-only" if snapshot.v2.saved else "v2-left", about=snapshot.name, path=snapshot.name

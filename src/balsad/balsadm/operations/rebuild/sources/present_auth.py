@@ -107,7 +107,7 @@ def auth_to_keep(
 
     `endpoints` are those at which the cluster serves.
     """
-    source, hosts, backups = _read_file(source_db), search.hosts, search.backups
+    source, hosts, backups = read_auth(source_db), search.hosts, search.backups
     if source.is_enabled:
         return None
     serving = ask_member(cluster, endpoints[0], _read_switch) if cluster is not None and endpoints else None
@@ -145,11 +145,7 @@ async def _read_switch(client: Client) -> tuple[bool, int]:
     return True, 0
 
 
-def has_auth(db: str) -> bool:
-    return _read_file(db).is_enabled
-
-
-def _read_file(db: str) -> StoredAuth:
+def read_auth(db: str) -> StoredAuth:
     with reading(db), open_view(db) as view:
         return StoredAuth.read(view)
 
@@ -160,7 +156,7 @@ def _of_serving(cluster: ClusterClient, hosts: Sequence[MemberHost]) -> StoredAu
         path = os.path.join(scratch, "present.db")
         with os_errors_as("system", path=path):
             save_snapshot(cluster, cluster.leader(), path)
-        return _read_file(path)
+        return read_auth(path)
     files = _of_hosts(hosts)
     if files is None or not files.is_enabled:
         raise Problem("users-unread", code=REFUSED)
@@ -199,4 +195,4 @@ def _of_backups(settings: BackupSettings, source_revision: int) -> StoredAuth | 
     with scratch_dir(os.environ, "restores") as scratch:
         path = os.path.join(scratch, "newest.db")
         fetch(target.archive, backup, target.settings.identities(), path)
-        return _read_file(path)
+        return read_auth(path)
