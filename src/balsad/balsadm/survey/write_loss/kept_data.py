@@ -14,7 +14,7 @@ A `position` is what one member's files show. The answers are cheap, because the
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
@@ -46,9 +46,9 @@ class Kept(ABC):
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         """Whether every acknowledged write is in it, or in one of these members' files."""
 
-    def edited_keys(self) -> Set[bytes]:
-        """The keys that the rules for going back in time have removed or replaced. They prove no other history."""
-        return frozenset()
+    def is_edited(self) -> bool:
+        """Whether keys with leases, or Patroni's, were removed or replaced in it. They then prove no other history."""
+        return False
 
     def is_source(self, position: DataPosition) -> bool:
         """Whether it is made of this member's data."""

@@ -9,7 +9,7 @@ was made of a member's damaged files: it either `has_all_of` that member, or `is
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -32,10 +32,9 @@ class KeptSnapshot(Kept):
     mark: SnapshotMark
     positions: Sequence[DataPosition]
     """Of all members whose data is discarded."""
-    edited: Set[bytes] = frozenset()
 
-    def edited_keys(self) -> Set[bytes]:
-        return self.edited
+    def is_edited(self) -> bool:
+        return self.mark.is_edited
 
     def is_source(self, position: DataPosition) -> bool:
         """Whether the snapshot was salvaged from this member without a loss."""

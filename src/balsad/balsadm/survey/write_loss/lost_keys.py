@@ -25,6 +25,8 @@ from itertools import chain
 
 from balsad.balsadm.history.comparing.comparison import Comparison
 from balsad.balsadm.history.kubernetes.lost_objects import find_lost_objects
+from balsad.balsadm.history.writing.elections import INDEX
+from balsad.balsadm.history.writing.patroni import scope_of
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
@@ -70,11 +72,10 @@ def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, comparison: Co
 
 def _are_writes_of_other_history(estimate: Kept, member: DataPosition, comparison: Comparison) -> bool:
     """Whether a member with lost writes has branched off from the kept data. Otherwise, it is just ahead of it."""
-    if edited := estimate.edited_keys():
+    if estimate.is_edited():
         ours, theirs = comparison.ours, comparison.theirs
-        if all(
-            key in edited for key in chain(ours.own, ours.deleted, theirs.own, theirs.deleted, comparison.conflicts)
-        ):
+        differing = chain(ours.own, ours.deleted, theirs.own, theirs.deleted, comparison.conflicts)
+        if all(key in comparison.leased or scope_of(key) or key.startswith(INDEX) for key in differing):
             return False
         if predicts_lost_keys(estimate, member):  # an edited key may be the only witness
             return not comparison.is_related

@@ -33,6 +33,8 @@ class SnapshotMark:
     """The fingerprint of the files that it was salvaged from; empty for an ordinary snapshot."""
     state: StateMark = field(default_factory=StateMark)
     """Digests of its users, roles and leases."""
+    is_edited: bool = False
+    """Whether the rules for going back in time have removed or replaced keys."""
 
     # ---- only the journals of earlier releases have these
     last_row: str = ""

@@ -85,8 +85,7 @@ class FileSource(RebuildSource[SourceFile]):
         return []
 
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
-        applied = self._work.applied
-        return KeptSnapshot(self.plan.mark, positions, frozenset() if applied is None else applied.edited_keys)
+        return KeptSnapshot(self.plan.mark, positions)
 
     def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
         return self._work.v2.losses(hosts, positions, read_kept(self._journal.directory), source_log=None)
@@ -114,6 +113,8 @@ def make_from_file(plan: ClusterPlan, source: SourceFile, work: Workspace) -> Cl
         source = replace(source, way_back=replace(source.way_back, has_v2_api=supports_v2(plan.former_version)))
     work.applied = applied = make_db(source, db, v2, quota_of(plan))
     plan = replace(plan, has_closed_election=applied.has_closed_election)
+    if applied.is_edited:
+        plan = replace(plan, source_mark=replace(plan.mark, is_edited=True))
     if applied.auth is not None:
         with open_view(db) as view:  # so that the data gate does not announce the loss of these users
             plan = replace(plan, source_mark=replace(plan.mark, state=_with_users(plan.mark.state, view)))

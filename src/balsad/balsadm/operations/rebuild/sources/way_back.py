@@ -83,8 +83,8 @@ class Applied:
     added: Sequence[KeyValue] = ()
     """The keys that are still to be added to the db file."""
     key_count_change: int = 0
-    edited_keys: Set[bytes] = frozenset()
-    """Those that are removed, replaced or added."""
+    is_edited: bool = False
+    """Whether any key is removed, replaced or added."""
     auth: StoredAuth | None = None
     """The users that have replaced the source's."""
     has_closed_election: bool = False
@@ -179,7 +179,7 @@ def apply_rules(way: WayBack, db: DbFile, v2: V2State) -> Applied:
         v2=judged_v2.state,
         added=list(edits.added.values()),
         key_count_change=len(edits.added) - removed_count,
-        edited_keys=removed_keys,
+        is_edited=bool(removed_count or edits.added),
         auth=auth,
         has_closed_election=bool(closed),
         kept=KeptHolders(way.time_s, compared, unchanged, judged_v2.unchanged),
