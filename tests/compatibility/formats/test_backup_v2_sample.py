@@ -57,3 +57,15 @@ def test_a_whole_store_and_a_guards_copies_are_read(tmp_path):
 
     assert keys == [{b"/_first", b"/second"}, {b"/_first"}]
     assert (stored.last_v2.extent, stored.last_v2.revision) == ("whole", 3)
+
+
+def test_a_full_backup_says_what_it_has_of_the_store(tmp_path):
+    def read(sample):
+        archive = Archive(DirectoryTarget(str(shutil.copytree(FORMAT_SAMPLES / "backup" / sample, tmp_path / sample))))
+        (backup,) = archive.backups()
+        tree = archive.read_v2(backup, ())
+        return backup.manifest.v2_lacks, tree.is_auth_known, set(V2State(tree.saved).client_values())
+
+    assert read("v2_whole") == ((), True, {b"/a", b"/_hidden", b"/2/enabled", b"/2/users/root", b"/2/roles/guest"})
+    assert read("v2_listed") == (("hidden-keys", "users"), True, {b"/a", b"/2/enabled"})
+    assert read("v2_keys")[:2] == (None, False)

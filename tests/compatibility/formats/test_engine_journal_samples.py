@@ -24,7 +24,7 @@ from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan, PossibleGap
 from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, KeyList, LossKind, LostWrites
@@ -116,6 +116,8 @@ def test_a_source_mark_keeps_the_verdicts_on_earlier_members() -> None:
     stored = '{"revision": 9, "earlier": [["m1 a1 (2, 7) 4", "same"]]}'
 
     assert of_plain(SnapshotMark, json.loads(stored)).earlier == (("m1 a1 (2, 7) 4", "same"),)
+    assert not of_plain(SnapshotMark, json.loads(stored)).is_edited
+    assert of_plain(SnapshotMark, json.loads('{"revision": 3, "is_edited": true}')).is_edited
 
 
 def test_a_rebuild_keeps_the_edits_that_remove_force_new_cluster() -> None:
@@ -169,6 +171,14 @@ def test_plans_have_their_data_version_and_serving_endpoints(tmp_path: Path) -> 
     assert load(FIELD_SAMPLES / "member.jsonl", tmp_path).intent().data_version == "3.6"
     assert load(FIELD_SAMPLES / "rebuild.jsonl", tmp_path).intent().data_version == "3.7.0"
     assert load(FIELD_SAMPLES / "certificates.jsonl", tmp_path).plan.serving == ("https://10.0.0.31:2379",)
+
+
+def test_a_rebuild_records_that_it_goes_back_in_time(tmp_path: Path) -> None:
+    plan, earlier = (load(FIELD_SAMPLES / f"{name}.jsonl", tmp_path).plan for name in ("possible-gap", "rebuild"))
+
+    gap = PossibleGap(since_s=1798362900.5, is_present_served=True, may_lack_users=True)
+    assert (plan.possible_gap, plan.has_closed_election) == (gap, True)
+    assert (earlier.possible_gap, earlier.has_closed_election) == (None, False)
 
 
 def test_a_step_that_is_begun_again_is_no_longer_done(tmp_path: Path) -> None:
