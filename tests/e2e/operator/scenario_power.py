@@ -12,7 +12,7 @@ from functools import partial
 
 from tests.e2e.operator.scenario_membership import members_flag, next_address, renumber
 from tests.kit.hosts.interruptions import EACH_STEP, RECOVER, Fault, PowerCluster, Trial
-from tests.kit.hosts.power_hosts import PowerHost, cut_power
+from tests.kit.hosts.power_hosts import PowerHost, XfsPowerHost, cut_power
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, run_scenarios
 from tests.kit.hosts.upgrades import release_dir
 from tests.kit.waiting import TIMEOUT_S, wait_until
@@ -161,6 +161,12 @@ def snapshot(cluster, trial):
     assert any("sending merged snapshot" in host.run("journalctl -u etcd") for host in cluster.hosts)
 
 
+def snapshot_on_xfs(cluster, trial):
+    """No flag makes that rename synchronous here, so the member joins as a learner."""
+    snapshot(cluster, trial)
+    assert any("promote member" in host.run("journalctl -u etcd") for host in cluster.hosts)
+
+
 def restore(cluster, trial):
     settle(cluster)
     first = cluster.hosts[0]
@@ -266,4 +272,5 @@ if __name__ == "__main__":
     names = sys.argv[1].split(",")[0].split("+")
     installed, spares = HOSTS.get(names[0].split("@")[0], (3, 0))
     scenarios = {name: scenario(name) for name in names}
-    sys.exit(run_scenarios(scenarios, members=installed, spares=spares, kind=PowerHost, cluster_class=PowerCluster))
+    kind = XfsPowerHost if "_on_xfs" in names[0] else PowerHost
+    sys.exit(run_scenarios(scenarios, members=installed, spares=spares, kind=kind, cluster_class=PowerCluster))

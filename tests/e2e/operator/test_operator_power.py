@@ -1,5 +1,7 @@
 """Power cuts on systemd hosts whose disks are loop devices. scenario_power.py explains the names of the scenarios."""
 
+import shutil
+
 import pytest
 
 from tests.kit.hosts import power_hosts
@@ -35,6 +37,13 @@ def test_a_power_cut_loses_what_was_not_synced(tmp_path):
 )
 def test_an_operation_survives_a_power_cut(scenario, tmp_path):
     play(SCENARIOS, scenario, tmp_path)
+
+
+@pytest.mark.soak
+def test_a_member_that_has_joined_as_a_learner_on_xfs_survives_a_power_cut(tmp_path):
+    if not shutil.which("mkfs.xfs"):
+        pytest.skip("mkfs.xfs is not installed")
+    play(SCENARIOS, "snapshot_on_xfs@ALL@compare:begun|exit", tmp_path)
 
 
 @pytest.mark.soak

@@ -37,10 +37,12 @@ _MKFS = ("mkfs.ext4", "-q", "-N", "20000", "-J", "size=16", "-E", "lazy_itable_i
 _BOOT = """set -e
 hostname $(basename {directory})
 cd {directory}
-for disk in disk data state; do
+for disk in disk state; do
     mkdir -p $disk
     mount -o loop,commit=600,noauto_da_alloc,noinit_itable images/$disk $disk
 done
+mkdir -p data
+mount -o loop,commit=600,noauto_da_alloc,noinit_itable images/data data
 mkdir -p root disk/changed disk/work data/data data/etcd state/balsad state/srv images/journal
 mount -t overlay overlay -o lowerdir=/,upperdir={directory}/disk/changed,workdir={directory}/disk/work root
 cd root
@@ -86,21 +88,22 @@ def why_not() -> str:
     return f"power cuts need loop devices: {done.stderr.strip()}" if done.returncode else ""
 
 
-def _make_disk(image: Path) -> None:
+def _make_disk(image: Path, mkfs: Sequence[str] = _MKFS) -> None:
     with image.open("wb") as file:
         file.truncate(4 << 30)
-    command(*_MKFS, str(image))
+    command(*mkfs, str(image))
 
 
 class PowerHost(SystemdHost):
     BOOT = _BOOT
+    DATA_MKFS: tuple[str, ...] = _MKFS
 
     def __init__(self, directory: Path, name: str, address: str, mounts: Sequence[str]) -> None:
         self._images = directory / name / "images"
         self._images.mkdir(parents=True)
         command("mount", "-t", "tmpfs", "tmpfs", str(self._images))  # a sync then waits for no real disk
         for disk in _DISKS:
-            _make_disk(self._images / disk)
+            _make_disk(self._images / disk, self.DATA_MKFS if disk == "data" else _MKFS)
         if not (key := directory / "key").exists():
             command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
         self._has_sshd = False
@@ -143,6 +146,13 @@ class PowerHost(SystemdHost):
     def _has_released_disks(self) -> bool:
         attached = subprocess.run(["losetup", "-O", "BACK-FILE"], capture_output=True, text=True, check=True).stdout
         return str(self._images) not in attached
+
+
+class XfsPowerHost(PowerHost):
+    """Its data disk has XFS, which ext4's ioctl shuts down too. XFS writes its log every 30 seconds by itself."""
+
+    BOOT = _BOOT.replace("loop,commit=600,noauto_da_alloc,noinit_itable images/data", "loop images/data")
+    DATA_MKFS = ("mkfs.xfs", "-q")
 
 
 def cut_power(hosts: Sequence[PowerHost]) -> None:
