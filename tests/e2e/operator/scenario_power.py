@@ -6,6 +6,7 @@ continues on m1. tests/kit/hosts/interruptions.py has the faults, and the oracle
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 from functools import partial
@@ -15,6 +16,7 @@ from tests.kit.hosts.interruptions import EACH_STEP, RECOVER, Fault, PowerCluste
 from tests.kit.hosts.power_hosts import PowerHost, XfsPowerHost, cut_power
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, run_scenarios
 from tests.kit.hosts.upgrades import release_dir
+from tests.kit.programs.stepped_repair import MARK
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
 # By the first operation: the numbers of installed members and of empty hosts.
@@ -257,6 +259,66 @@ def create(cluster, trial):
 create_one = create
 
 
+class PlainCluster(PowerCluster):
+    """It begins without TLS."""
+
+    scheme = "http"
+
+    @property
+    def urls(self):
+        return [f"{self.scheme}://{host.address}:2379" for host in self.hosts]
+
+    def settings(self, host):
+        settings = super().settings(host).items()
+        return {
+            name: value.replace("https:", "http:") for name, value in settings if not re.search("-file|-auth", name)
+        }
+
+    def install(self):
+        super().install()
+        self.hosts[0].write("/etc/balsad/clusters.toml", f"[clusters.prod]\nendpoints = {json.dumps(self.urls)}\n")
+        self.hosts[0].flush()
+
+    def type(self, host, command):
+        done = host.finish(self.shell_line(f"{command} < /dev/null 2>&1"), 600)
+        output = re.sub(rf"\n{MARK}.*\n", "", done.stdout)
+        print(f"{host.name}$ {command}\n{output}", flush=True)
+        assert not done.returncode
+
+    def use_tls(self):
+        for name, file in {"cacert": "ca", "cert": "member", "key": "member-key"}.items():
+            self.local[name].write_text(self.hosts[0].run(f"cat /etc/etcd/tls/{file}.pem"))
+        self.scheme = "https"
+
+
+def require_closed(cluster):
+    """The first host has no unfinished operation left, and its cluster file works."""
+    first = cluster.hosts[0]
+    cluster.type(first, f"{RECOVER} --yes")
+    cluster.type(first, "balsadm status")
+    for host in cluster.hosts:
+        host.run(f"test ! -e {DATA_DIR}/member/balsad-secure")
+        assert host.finish(f"curl -sf http://{host.address}:2379/version").returncode
+
+
+def secure(cluster, trial):
+    """The other host also closes the plain URLs, before the first one is used again."""
+    own = trial(cluster)
+    own.run("balsadm secure")
+    cluster.use_tls()
+    cluster.type(own.continue_on, "balsadm secure --close --yes")
+    require_closed(cluster)
+
+
+def close(cluster, trial):
+    cluster.type(cluster.hosts[0], "balsadm secure --yes")
+    cluster.use_tls()
+    for host in cluster.hosts:
+        host.flush()
+    trial(cluster).run("balsadm secure --close")
+    require_closed(cluster)
+
+
 def scenario(name):
     operation, fault, moments, host_name = (*name.split("@"), "", "", "")[:4]
 
@@ -273,4 +335,5 @@ if __name__ == "__main__":
     installed, spares = HOSTS.get(names[0].split("@")[0], (3, 0))
     scenarios = {name: scenario(name) for name in names}
     kind = XfsPowerHost if "_on_xfs" in names[0] else PowerHost
-    sys.exit(run_scenarios(scenarios, members=installed, spares=spares, kind=kind, cluster_class=PowerCluster))
+    cluster_class = PlainCluster if names[0].startswith(("secure", "close")) else PowerCluster
+    sys.exit(run_scenarios(scenarios, members=installed, spares=spares, kind=kind, cluster_class=cluster_class))

@@ -11,7 +11,7 @@ from tests.kit.processes.variants import soak
 SCENARIOS = "tests.e2e.operator.scenario_power"
 OPERATIONS = (
     *("rebuild", "small_rebuild", "member", "restore", "new_addresses"),
-    *("create", "add", "remove", "move", "renew", "restart", "upgrade", "protect"),
+    *("create", "add", "remove", "move", "renew", "restart", "upgrade", "protect", "secure", "close"),
 )
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
@@ -62,6 +62,15 @@ MOMENTS = {
     "rebuild": [*BEFORE_JOINS, *DURING_JOINS, "compare-all:done"],
     "member": MEMBER_STEPS,
     "restore": ["stop-all:done", "place-all:done"],
+    # The second time at a member is in the roll of the peer URLs.
+    "secure": [
+        "secure-certificates:done",
+        "edited:etcd02:",
+        "restart:etcd02:",
+        "edited:etcd02:#2",
+        "restart:etcd02:#2",
+    ],
+    "close": ["roll-backup:done", "edited:etcd02:", "restart:etcd02:"],
 }
 
 

@@ -14,6 +14,7 @@ def test_each_action_has_a_scene_that_runs_its_planner():
     kinds = {kind for kind in defined if not kind.__subclasses__()}
 
     kinds.remove(actions.RestartControlPlanes)  # it needs kubeadm hosts: see test_operator_control_planes.py
+    kinds.remove(actions.MoveToTls)  # it needs systemd: see test_operator_secure.py
     kinds -= {actions.CorrectSettings, actions.ReloadUnits}  # they need systemd: see test_operator_mistakes.py
 
     assert kinds == {kind for _, action_types, *_ in SCENES.values() for kind in action_types}

@@ -9,6 +9,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.progress_record import Setback
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.tls_move import TlsMove
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.survey.member_files.data_position import DataPosition
@@ -262,6 +263,8 @@ EXAMPLES = [
         "recover --from FILE",
     ),
     (replace(THREE, unpromoted=("m3",)), "unpromoted", "recover member m3"),
+    (replace(THREE, tls_move=TlsMove(closes=False)), "unfinished-tls", "secure"),
+    (replace(THREE, tls_move=TlsMove(closes=True)), "unfinished-tls", "secure --close"),
     (replace(survey("up", "up", "stopped"), corrections=(CORRECTION,)), "wrong-settings", "recover"),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),

@@ -187,7 +187,8 @@ class TlsCluster:
         """The result of `call(client)` on a new connection, with the current certificate files."""
         loop = SmallLoop()
         tls = make_tls(*(str(self.local[name]) for name in ("cert", "key", "cacert")), insecure_skip_verify=False)
-        client = Client(list(urls or self.urls), tls=tls, loop=loop)
+        urls = list(urls or self.urls)
+        client = Client(urls, tls=None if urls[0].startswith("http:") else tls, loop=loop)
         try:
             return loop.run(call(client))
         finally:

@@ -160,6 +160,12 @@ class Connection:
         """With --listen-client-http-urls, a member's client URL serves only gRPC."""
         return self.host_settings(member).get("metrics-url") or endpoint
 
+    @property
+    def pki_directory(self) -> str:
+        """Where this machine keeps its CA and certificate for a cluster of the cluster file; empty for any other."""
+        cluster = self.cluster
+        return "" if cluster is None else os.path.join(os.path.dirname(cluster.path), "pki", cluster.name)
+
     def with_files(self, files: Mapping[str, str]) -> Connection:
         """Add the TLS files that the connection lacks. A certificate and its key are taken only together."""
         if not files:
@@ -264,6 +270,12 @@ def _of_environment(environ: Mapping[str, str]) -> Connection | None:
         **_connection_fields(_STRING_SETTINGS, get),
     )
     return replace(connection, has_endpoints=bool(endpoints))
+
+
+def own_files(directory: str) -> dict[str, str]:
+    """The paths `cacert`, `cert` and `key` that balsadm creates for itself in a `Connection.pki_directory`."""
+    names = {"cacert": "ca", "cert": "client", "key": "client-key"}
+    return {key: os.path.join(directory, f"{name}.pem") for key, name in names.items()}
 
 
 def make_client(connection: Connection, loop: Loop, console: Console) -> Client:

@@ -8,7 +8,10 @@ etcd does not report that, so the host watches the packets that arrive for a few
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
@@ -40,8 +43,19 @@ def watch_clients(host: MemberHost, server: EtcdServer) -> ClientAddresses | Non
     if printed[-1:] != ["done"] or sockets is None:
         return None
     active = {socket_name(place): kind == "tls" for place, kind in map(str.split, printed[:-1])}
-    received = {name: socket.received_bytes for name, socket in sockets.open.items()}
-    return classify({name: is_tls for name, is_tls in active.items() if name not in sockets.own}, received)
+    own = sockets.own | own_sockets()
+    received = {name: state.received_bytes for name, state in sockets.open.items() if name not in own}
+    return classify({name: is_tls for name, is_tls in active.items() if name not in own}, received)
+
+
+def own_sockets() -> set[str]:
+    """The local ends of this process's connections. balsadm must not take itself for a client that would be cut off."""
+    names = set()
+    for descriptor in os.listdir("/dev/fd"):
+        with suppress(OSError), socket.fromfd(int(descriptor), socket.AF_INET6, socket.SOCK_STREAM) as copy:
+            if isinstance(place := copy.getsockname(), tuple):
+                names.add(socket_name(f"{place[0]}:{place[1]}"))
+    return names
 
 
 def classify(active: Mapping[str, bool], received: Mapping[str, int]) -> ClientAddresses:

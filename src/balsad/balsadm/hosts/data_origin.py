@@ -109,7 +109,12 @@ def read_marks(host: MemberHost) -> tuple[str, ...]:
 
 
 def write_record(host: MemberHost, record: SettledRecord) -> None:
-    machine_of(host).run(_SCRIPT.call("write_record", _record_path(host)), send=record.encode())
+    write_in_data(host, RECORD_NAME, record.encode())
+
+
+def write_in_data(host: MemberHost, name: str, content: bytes) -> None:
+    """Store one of balsadm's own files in a member's data."""
+    machine_of(host).run(_SCRIPT.call("write_record", f"{host.data_dir}/member/{name}"), send=content)
 
 
 def _record_path(host: MemberHost) -> str:

@@ -181,6 +181,10 @@ def write_file(
     machine.run(script, send=data, timeout_s=_SYNC_S)
 
 
+def remove_file(machine: Machine, path: str) -> None:
+    machine.run(_SCRIPT.call("remove_durably", "-f", path))
+
+
 def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "", kept: str = "") -> None:
     """Apply a change unless it is applied already. `at`: where the file is at the moment, if it was moved."""
     path = at or change.path
@@ -219,7 +223,7 @@ def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "
     if current != change.new_sha256:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=change.path)
     if not change.old_sha256:
-        machine.run(_SCRIPT.call("remove_durably", "-f", path))
+        remove_file(machine, path)
         return
     kept = kept or kept_path(path, stamp)
     old = read_file(machine, kept)

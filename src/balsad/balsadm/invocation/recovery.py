@@ -55,6 +55,7 @@ from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import (
     Abandon,
     KeepCurrent,
+    MoveToTls,
     Operate,
     Rebuild,
     RecoveryAction,
@@ -155,7 +156,7 @@ class Recovery:
             with reading_hosts(self._host_readings):
                 require_root(self.context)
             action = situation.action
-            if action is None and self._reload_units(report):
+            if (action is None or isinstance(action, MoveToTls)) and self._reload_units(report):
                 report, situation = self._settled()
                 continue
             if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
@@ -183,9 +184,12 @@ class Recovery:
         self._conclude(report, situation)
 
     def _reload_units(self, report: Examination) -> bool:
-        """Have systemd read the edited units of failed members, which hide their settings. Returns whether it has."""
-        failed = [member for member in report.facts.members if not member.health.is_serving]
-        hosts = with_edited_units(member.installation for member in failed if member.installation)
+        """Have systemd read the edited units of failed members, which hide their settings. Returns whether it has.
+
+        An interrupted `secure` may have edited the unit of any member.
+        """
+        members = [member for member in report.facts.members if not member.health.is_serving or report.facts.tls_move]
+        hosts = with_edited_units(member.installation for member in members if member.installation)
         if not hosts or (action := ReloadUnits(tuple(host.name for host in hosts))) in self.attempted:
             return False
         self.attempted.add(action)
@@ -447,9 +451,11 @@ class Recovery:
         """Whether the action was refused only because its plan is outdated, for the first time.
 
         A member may have come back. Kubernetes keeps restarting a failing pod, which may also join by itself.
+        systemd may notice only now that an interrupted `secure` has added a drop-in.
         """
         has_pod_changed = self.session.connection.statefulset is not None and isinstance(problem, PlanChanged)
-        return (has_pod_changed or isinstance(problem, HasQuorum)) and action not in self.outdated
+        has_unit_changed = isinstance(action, MoveToTls) and problem.id == "unit-not-reloaded"
+        return (has_pod_changed or has_unit_changed or isinstance(problem, HasQuorum)) and action not in self.outdated
 
     def _require_login(self) -> None:
         """Ask for a login, or raise Problem, if the present credentials may not take a snapshot.

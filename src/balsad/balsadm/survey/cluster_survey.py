@@ -18,6 +18,7 @@ the endpoints of members that were found elsewhere (`probe_known`). A repair tha
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -96,7 +97,21 @@ def _survey_once(
 
     # ssh does not prompt here: the search may lead to a host that was replaced years ago.
     with visiting_hosts(depth), reading_hosts():
-        return replace(survey, facts=with_copies(sources, survey.facts, uses_ssh=True))
+        facts = with_copies(sources, survey.facts, uses_ssh=True)
+        return replace(survey, facts=_with_tls_move(facts) if depth is Depth.REPAIR else facts)
+
+
+def _with_tls_move(facts: Facts) -> Facts:
+    """Add the record of a `secure` that another machine has begun. It can continue only while all members serve."""
+    from balsad.balsadm.hosts.tls_move import read_move
+
+    if not all(member.health.is_serving for member in facts.members):
+        return facts
+    installations = filter(None, (member.installation for member in facts.members))
+    hosts = [found.host for found in installations if found.running and found.host.service and found.host.data_dir]
+    with suppress(Problem):  # the visits have reported a host that fails
+        return replace(facts, tls_move=read_move(hosts))
+    return facts
 
 
 def survey_members(

@@ -319,6 +319,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "The cluster lacks a state in which balsadm has seen it, and no copy has the missing writes",
             "`--from FILE`; `--from MEMBER` if it was recreated on purpose",
         ),
+        TableRule(
+            open_operations.unfinished_tls_move,
+            (Id.UNFINISHED_TLS,),
+            "The hosts' records show that `secure` has begun and not ended",
+            "`secure`, or `secure --close`",
+        ),
     ),
     Stage.LAST: (
         TableRule(

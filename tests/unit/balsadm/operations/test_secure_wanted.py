@@ -1,8 +1,10 @@
 """The stages of `secure` from any starting point, and which clients count as plain."""
 
+import socket
+
 import pytest
 
-from balsad.balsadm.hosts.client_traffic import classify
+from balsad.balsadm.hosts.client_traffic import classify, own_sockets
 from balsad.balsadm.operations.secure import wanted
 
 PLAIN = {
@@ -32,6 +34,7 @@ def test_each_stage_has_nothing_to_do_the_second_time(start):
     assert closed["cert-file"] == start.get("cert-file", wanted.CERT_FILE)
     assert closed["initial-cluster"] == "m1=https://m1:2380,m2=https://m2:2380"
     assert not wanted.is_open(closed)
+    assert {name for name, _ in closed.items() - start.items()} <= wanted.NAMES
     for values in (between_peers, closed):
         assert not wanted.to_serve(values, "cluster-member")
         assert not wanted.for_peers(values, ["https://m1:2380"])
@@ -53,3 +56,10 @@ def test_an_idle_client_is_plain_or_unknown_unless_its_address_uses_tls():
 
     assert found.plain == {"10.0.0.2", "10.0.0.4", "10.0.0.5"}
     assert found.unknown == {"10.0.0.3"}
+
+
+def test_balsadm_knows_its_own_connections():
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+        name = f"127.0.0.1:{client.getsockname()[1]}"
+        assert name in own_sockets()
+    assert name not in own_sockets()

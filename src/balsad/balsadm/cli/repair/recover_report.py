@@ -40,6 +40,7 @@ from balsad.balsadm.texts import Note, Texts
 _WITHOUT_FINDING: Final = (
     SituationId.WRONG_SETTINGS,
     SituationId.UNPROMOTED,
+    SituationId.UNFINISHED_TLS,
     SituationId.FORCED,
     SituationId.FILES_DELETED,
     SituationId.MORE_ELSEWHERE,

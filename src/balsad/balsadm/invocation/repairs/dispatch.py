@@ -33,6 +33,10 @@ def carry_out(launcher: Launcher, action: actions.Operate) -> None:
             from balsad.balsadm.invocation.repairs.certificates import renew_certificates
 
             renew_certificates(launcher, action)
+        case actions.MoveToTls():
+            from balsad.balsadm.invocation.repairs.secure import move_to_tls
+
+            move_to_tls(launcher, action)
         case actions.UnsetForce():
             from balsad.balsadm.invocation.repairs.restart import restart_members
 

@@ -11,9 +11,11 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir, state_root
 from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.hosts.tls_move import forget_move
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -38,6 +40,8 @@ def abandon_operation(launcher: Launcher) -> None:
         commands = runner.abandon(journal)
         if isinstance(context, DelegatedContext):  # `recover` is already running
             commands = [command for command in commands if command != RECOVER]
+        elif journal.facts.get("kind") == "secure":  # or `recover` would finish it from the hosts' records
+            forget_move(locked_hosts(journal))
         context.output.suggest(commands)
     else:
         _report_none(context)

@@ -109,6 +109,8 @@ class Inventory:
     files: Sequence[CertificateFile]
     failures: Mapping[str, Problem]
     """By member: why its files could not be determined."""
+    pki_directory: str = ""
+    """Where this machine has the key of a CA that it has created for the cluster, if it has done so."""
 
     @property
     def leaves(self) -> list[CertificateFile]:
@@ -159,7 +161,7 @@ def take_inventory(members: Sequence[Installation], connection: Connection) -> I
     for file in all_files:
         first = merged.setdefault((file.ssh, file.path), file)
         first.uses = list(dict.fromkeys([*first.uses, *file.uses]))
-    return Inventory(members, list(merged.values()), failures)
+    return Inventory(members, list(merged.values()), failures, connection.pki_directory)
 
 
 def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:

@@ -135,6 +135,10 @@ def find_issuer(inventory: Inventory, ca: x509.Certificate, given: Sequence[KeyF
         if Role.CA in file.roles and any(pem.have_same_key(ca, other) for other in file.certificates):
             stem = os.path.splitext(file.path)[0]
             candidates += [KeyFile(file.ssh, f"{stem}-key.pem"), KeyFile(file.ssh, f"{stem}.key")]
+    # The cluster file does not name its own CA file if another machine has finished `secure`.
+    own = KeyFile("", f"{inventory.pki_directory}/ca-key.pem")
+    if inventory.pki_directory and own not in candidates and os.path.exists(own.path):
+        candidates.append(own)
     for key in candidates:
         if key.matches(ca.public_key()):
             if key not in given:

@@ -56,7 +56,7 @@ def advice_after_abandoning(operation: Operation[Any]) -> list[Advice]:
     """
     commands = operation.way_forward()
     first = commands[0]
-    if isinstance(first, NextCommand) and first.subcommand.startswith(("recover ", "restore")):
+    if isinstance(first, NextCommand) and first.subcommand.startswith(("recover", "restore")):
         with visiting(_VISIT_S, may_prompt=True):
             if _was_overtaken(operation.journal):
                 return [RECOVER]

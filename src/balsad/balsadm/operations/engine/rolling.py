@@ -180,14 +180,14 @@ class RollingOperation(Operation[P]):
         """The step that saves a snapshot in the journal's directory, and tests that it restores."""
         return Step("roll-backup", self._back_up, {"path": self.journal.path(BACKUP)}, saves=self.journal.path(BACKUP))
 
-    def roll_steps(self, changes: Sequence[MemberChange], *, phase: str = "") -> list[Step]:
+    def roll_steps(self, changes: Sequence[MemberChange], *, phase: str = "", observes: bool = True) -> list[Step]:
         """One step for each member, in this order. `phase` distinguishes several rolls of one repair."""
         steps = []
         for number, change in enumerate(changes):
             name, finished = change.host.name, [earlier.host.name for earlier in changes[:number]]
             step_id = _step_id(change, phase)
             places = {"member": name, "host": change.host.place}
-            is_observed = number == 0 and (len(changes) > 1 or bool(change.files))
+            is_observed = observes and number == 0 and (len(changes) > 1 or bool(change.files))
             roll = partial(self._roll, change, step_id, finished, is_observed=is_observed)
             disruption = Disruption(name=name, is_planned=True, may_pause=True, cures=self.cures, host=change.host)
             steps.append(Step(step_id, roll, places, disruption))

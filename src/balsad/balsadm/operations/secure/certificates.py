@@ -3,7 +3,7 @@
 One CA signs all that are missing. It is the first of these:
 
     the CA of a side, clients or peers, that only some members have    its key is needed, unless the files exist
-    --ca-cert with --ca-key
+    --ca-cert with --ca-key, also of an interrupted run
     the CA of the side that has TLS, if its key is found
     a new one, or that of an earlier attempt                           beside the cluster file, else on a member's host
 """
@@ -21,8 +21,8 @@ from cryptography import x509
 
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.cluster.connection import Connection
-from balsad.balsadm.hosts.files import put_file, write_file
+from balsad.balsadm.hosts.detection import survey_host
+from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
@@ -43,6 +43,8 @@ class CaChoice:
 
     certificate: KeyFile | None = None
     keys: Sequence[KeyFile] = ()
+    recorded_pem: str = ""
+    """The CA that they have named in an interrupted run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,12 +65,6 @@ class Authority:
 class MemberCertificate:
     host: MemberHost
     names: tuple[str, ...]
-
-
-def own_directory(connection: Connection) -> str:
-    """Where this machine keeps its files for a cluster of the cluster file; empty for another cluster."""
-    cluster = connection.cluster
-    return "" if cluster is None else os.path.join(os.path.dirname(cluster.path), "pki", cluster.name)
 
 
 def established_ca(inventory: Inventory, side: str) -> x509.Certificate | None:
@@ -97,6 +93,24 @@ def has_files(member: MemberCertificate, ca: x509.Certificate) -> bool:
         and ca in existing_chain(machine, wanted.CA_FILE)
         and KeyFile(member.host.ssh, wanted.KEY_FILE).matches(chain[0].public_key())
     )
+
+
+def require_unused(member: MemberCertificate, authority: Authority) -> None:
+    """Refuse to replace a file with which a server on the host runs: the member's other side, or another cluster's."""
+    host = member.host
+    replaced = [wanted.CERT_FILE, wanted.KEY_FILE]
+    if not _has_ca_file(host, authority):
+        replaced.append(wanted.CA_FILE)
+    for server in survey_host(host).servers:
+        if server.pid or server.data_dir.rstrip("/") != host.data_dir:  # an interrupted run may have edited its unit
+            for path in sorted(set(replaced).intersection(server.flags.values())):
+                raise Problem("secure-file-in-use", code=REFUSED, path=path, host=host.place, member=server.name)
+
+
+def _has_ca_file(host: MemberHost, authority: Authority) -> bool:
+    """Whether the host's file trusts this CA already. It may trust others too."""
+    present = existing_chain(machine_of(host), wanted.CA_FILE)
+    return bool(authority.certificate_pem) and pem.parse(authority.certificate_pem)[0] in present
 
 
 def choose_authority(
@@ -158,7 +172,8 @@ def create_ca(authority: Authority, title: str, stamp: str) -> Authority:
 
 def install(member: MemberCertificate, authority: Authority, stamp: str) -> None:
     host = member.host
-    put_file(machine_of(host), wanted.CA_FILE, authority.certificate_pem, stamp)
+    if not _has_ca_file(host, authority):
+        write_file(machine_of(host), wanted.CA_FILE, authority.certificate_pem, stamp)
     order = CertificateOrder(
         ssh=host.ssh,
         path=wanted.CERT_FILE,

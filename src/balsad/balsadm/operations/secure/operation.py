@@ -4,6 +4,7 @@
     -> switch the cluster file -> roll: TLS between the members
 
 With --close, the only roll removes the plain URLs. A step that has nothing to do is left out.
+Until the operation ends, the hosts have a record of it (hosts/tls_move.py).
 """
 
 from __future__ import annotations
@@ -15,14 +16,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
+from balsad.balsadm.base.journal import END
 from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.connection import make_client
+from balsad.balsadm.cluster.connection import make_client, own_files
 from balsad.balsadm.cluster.members import log_in
 from balsad.balsadm.config.cluster_file import update_cluster
 from balsad.balsadm.hosts.client_files import borrow_files
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.tls_move import TlsMove, forget_move, record_move
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
@@ -44,6 +47,8 @@ class SecurePlan:
     hosts: tuple[MemberHost, ...]
     authority: Authority | None = None
     creates_ca: bool = False
+    named_ca_pem: str = ""
+    """The CA that the operator has named."""
     certificates: tuple[MemberCertificate, ...] = ()
     own_directory: str = ""
     """Where balsadm's own certificate is created; empty if it has one, or uses those of the members."""
@@ -53,8 +58,7 @@ class SecurePlan:
 
     @property
     def own_files(self) -> dict[str, str]:
-        names = {"cacert": "ca", "cert": "client", "key": "client-key"}
-        return {key: os.path.join(self.own_directory, f"{name}.pem") for key, name in names.items()}
+        return own_files(self.own_directory)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,11 +97,16 @@ class Secure(RollingOperation[SecurePlan]):
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Use TLS if a resumed run skips the step that would switch to it."""
+        """Keep the record on the hosts. Use TLS if a resumed run skips the step that would switch to it."""
         self._is_resumed = any(step.id in self.journal.begun or step.id in self.journal.done for step in self.steps())
         if "secure-record" in self.journal.done:
             self._connect(is_switched=True)
-        yield
+        record_move(self.plan.hosts, TlsMove(closes=bool(self.plan.closing), ca_pem=self.plan.named_ca_pem))
+        try:
+            yield
+        finally:
+            if END in self.journal.done:
+                forget_move(self.plan.hosts)
 
     def steps(self) -> list[Step]:
         plan, steps = self.plan, []
@@ -113,7 +122,9 @@ class Secure(RollingOperation[SecurePlan]):
         return [*steps, *self._roll_steps(plan.peers, "peers"), *self._roll_steps(plan.closing, "close")]
 
     def _roll_steps(self, changes: tuple[MemberChange, ...], phase: str) -> list[Step]:
-        return [replace(step, text_id=f"step.secure-{phase}") for step in self.roll_steps(changes, phase=phase)]
+        """The members have run with their certificates since the first roll, so a second one needs no observation."""
+        steps = self.roll_steps(changes, phase=phase, observes=not (phase == "peers" and self.plan.serving))
+        return [replace(step, text_id=f"step.secure-{phase}") for step in steps]
 
     def check_restarted(self, change: MemberChange) -> None:
         """Require that a member serves at its plain URL as before, and with TLS at the same port."""

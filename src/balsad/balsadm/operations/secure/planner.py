@@ -5,10 +5,11 @@ All functions change nothing, and raise Problem.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -17,12 +18,14 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.config_age import newer_config_file
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.peer_names import takes_list
-from balsad.balsadm.hosts.model.release import series_of
+from balsad.balsadm.hosts.model.release import numbers, series_of
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.hosts.network import assigned_addresses, host_name
+from balsad.balsadm.hosts.tls_move import TlsMove, read_move
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs.inventory import Inventory, Role, take_inventory
 from balsad.balsadm.operations.certs.issuing import require_same_clock
@@ -40,18 +43,43 @@ from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 NextVersion = Callable[[Changes, Installation, str], str]
 """Checks a member's next start with these changes, and returns the version that it must then report."""
 _FIRST_SERIES: Final = (3, 5)
-"""On etcd 3.4, a port that serves TLS may stop serving plain HTTP."""
+_FIRST_WITH_SHARED_PORT: Final = (3, 5, 8)
+"""At each start, an earlier etcd may give the plain connections of a port with both schemes to its TLS server."""
 _UNSUPPORTED: Final = ("auto-tls", "peer-auto-tls", "listen-client-http-urls")
 _ANY_ADDRESS: Final = ("0.0.0.0", "::")
 
 
-def inspect_ready(cluster: ClusterClient) -> tuple[list[MemberStatus], list[Installation]]:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadyCluster:
     """The members of a healthy cluster, with the leader last."""
+
+    statuses: Sequence[MemberStatus]
+    members: Sequence[Installation]
+    move: TlsMove | None
+    """The record of an interrupted run."""
+    edited: Collection[str] = ()
+    """The members whose files that run has changed, and that it has not restarted."""
+
+    @property
+    def hosts(self) -> tuple[MemberHost, ...]:
+        return tuple(member.host for member in self.members)
+
+
+def inspect_ready(cluster: ClusterClient) -> ReadyCluster:
     statuses = check_ready(cluster)
     found = {member.name: member for member in inspect_members(cluster.session, cluster)}
     members = [found[status.name] for status in statuses]
-    on_all(members, _require_known_settings)
-    return statuses, members
+    move = read_move([member.host for member in members if member.running and member.host.service])
+    if move is None:
+        on_all(members, _require_known_settings)
+        return ReadyCluster(statuses=statuses, members=members, move=None)
+    edited = [member.name for member, is_edited in zip(members, on_all(members, _is_edited), strict=True) if is_edited]
+    return ReadyCluster(statuses=statuses, members=members, move=move, edited=edited)
+
+
+def _is_edited(member: Installation) -> bool:
+    names = member.unapplied_settings()
+    return wanted.NAMES.issuperset(names) if names else bool(newer_config_file(member))
 
 
 def _require_known_settings(member: Installation) -> None:
@@ -69,10 +97,12 @@ def plan_tls(
     output: Reporter, cluster: ClusterClient, choice: CaChoice, timeout_s: float, next_version: NextVersion
 ) -> SecurePlan | None:
     """Plan the first two stages of wanted.py; None if the cluster has passed them."""
-    statuses, members = inspect_ready(cluster)
-    if not any(map(_lacks_tls, members)):
+    ready = inspect_ready(cluster)
+    statuses, members = ready.statuses, ready.members
+    edited = ready.edited if ready.move is not None and not ready.move.closes else ()
+    if not edited and not any(map(_lacks_tls, members)):
         return None
-    versions = _require_supported(statuses, members)
+    versions = _require_supported(ready)
     inventory = take_inventory(members, cluster.session.connection)
     for problem in inventory.failures.values():
         raise problem
@@ -84,14 +114,18 @@ def plan_tls(
         second = wanted.for_peers({**stored.values, **first}, member.host.peer_urls)
         version = next_version({**first, **second}, member, versions[member.name])
         change = MemberChange(host=member.host, version=version, timeout_s=timeout_s)
-        if first:
+        # An edited member is restarted in the stage that its files have reached.
+        is_edited, has_peer_tls = member.name in edited, not wanted.for_peers(stored.values, ())
+        if first or (is_edited and not has_peer_tls):
             serving.append(replace(change, settings=first, files=stored.edit(first)))
-        if second:
+        if second or (is_edited and has_peer_tls and not first):
             urls = tuple(wanted.with_tls(member.host.peer_urls))
             change = replace(change, peer_urls=() if urls == member.host.peer_urls else urls, stamp_suffix="-peers")
             peers.append(replace(change, settings=second, files=stored.edited(first).edit(second)))
-    plan = SecurePlan(hosts=tuple(member.host for member in members), serving=tuple(serving), peers=tuple(peers))
+    plan = SecurePlan(hosts=ready.hosts, serving=tuple(serving), peers=tuple(peers))
     announce(output, statuses, [*serving, *peers])
+    if ready.move is not None:
+        choice = replace(choice, recorded_pem=ready.move.ca_pem)
     return _with_certificates(plan, inventory, cluster.session.connection, choice)
 
 
@@ -99,15 +133,17 @@ def plan_close(
     output: Reporter, cluster: ClusterClient, timeout_s: float, next_version: NextVersion
 ) -> SecurePlan | None:
     """Plan the last stage; None if every client needs a certificate already."""
-    statuses, members = inspect_ready(cluster)
+    ready = inspect_ready(cluster)
+    statuses, members = ready.statuses, ready.members
     if lacking := [member.name for member in members if _lacks_tls(member)]:
         raise Problem("secure-first", code=REFUSED, members=", ".join(lacking)).suggest(balsadm("secure"))
-    if not any(map(is_open, members)):
+    open_members = [member for member in members if is_open(member) or member.name in ready.edited]
+    if not open_members:
         return None
-    versions = _require_supported(statuses, members)
+    versions = _require_supported(ready)
     inventory = take_inventory(members, cluster.session.connection)
     changes = []
-    for member in filter(is_open, members):
+    for member in open_members:
         stored = member.require_stored()
         ca_file = stored.values.get("trusted-ca-file") or _ca_file_of(inventory, member)
         if not stored.values.get("trusted-ca-file"):
@@ -118,7 +154,7 @@ def plan_close(
         change = MemberChange(host=member.host, version=version, timeout_s=timeout_s)
         changes.append(replace(change, settings=settings, files=stored.edit(settings)))
     announce(output, statuses, changes)
-    return SecurePlan(hosts=tuple(member.host for member in members), closing=tuple(changes))
+    return SecurePlan(hosts=ready.hosts, closing=tuple(changes))
 
 
 def is_open(member: Installation) -> bool:
@@ -136,8 +172,9 @@ def _running_flags(member: Installation) -> Mapping[str, str]:
     return member.running.flags
 
 
-def _require_supported(statuses: Sequence[MemberStatus], members: Sequence[Installation]) -> dict[str, str]:
+def _require_supported(ready: ReadyCluster) -> dict[str, str]:
     """Refuse an installation whose move has not been tested. Returns the versions by name."""
+    statuses, members = ready.statuses, ready.members
     versions = {status.name: status.status.version for status in statuses if status.status is not None}
     for member in members:
         host, flags = member.require_control(Task.RESTART), _running_flags(member)
@@ -147,10 +184,11 @@ def _require_supported(statuses: Sequence[MemberStatus], members: Sequence[Insta
             raise Problem("secure-needs-systemd", code=REFUSED, **facts)
         if member.installer.reverts_settings:
             raise Problem("secure-installer", code=REFUSED, installer=member.installer.value, **facts)
-        if series_of(versions[member.name]) < _FIRST_SERIES:
-            problem = Problem("secure-old-release", code=REFUSED, version=versions[member.name], **facts)
+        version, shares_port = versions[member.name], "listen-client-urls" in wanted.to_serve(flags, "")
+        if series_of(version) < _FIRST_SERIES or (shares_port and numbers(version) < _FIRST_WITH_SHARED_PORT):
+            problem = Problem("secure-old-release", code=REFUSED, version=version, **facts)
             raise problem.suggest(balsadm("upgrade", "--check", "--to", "3.5"))
-        if names := member.unapplied_settings():
+        if (names := member.unapplied_settings()) and member.name not in ready.edited:
             problem = Problem("secure-unapplied", code=REFUSED, names=", ".join(names), **facts)
             raise problem.suggest(balsadm("settings"), balsadm("restart", member.name))
         names = [name for name in _UNSUPPORTED if flags.get(name, "false") != "false"]
@@ -184,6 +222,9 @@ def _with_certificates(plan: SecurePlan, inventory: Inventory, connection: Conne
     cas = [ca for side in lacking if lacking[side] and (ca := certificates.established_ca(inventory, side))]
     if len(set(cas)) > 1:
         raise Problem("secure-several-cas", code=REFUSED)
+    if choice.recorded_pem and choice.certificate is None:
+        cas = cas or list(pem.parse(choice.recorded_pem))
+    plan = replace(plan, named_ca_pem=choice.recorded_pem)
     if cas:
         needed = [item for item in needed if not certificates.has_files(item, cas[0])]
     if not needed:
@@ -192,13 +233,16 @@ def _with_certificates(plan: SecurePlan, inventory: Inventory, connection: Conne
     for host in (item.host for item in needed):
         KeyFile(host.ssh, wanted.KEY_FILE).public_key()  # reports a missing openssl
         require_same_clock(machine_of(host))
-    directory = certificates.own_directory(connection) if lacking[wanted.CLIENTS] and not connection.cert else ""
+    directory = connection.pki_directory if lacking[wanted.CLIENTS] and not connection.cert else ""
     nearest = min((item.host for item in needed), key=lambda host: host.ssh)
     home = (
         KeyFile("", f"{directory}/ca-key.pem") if directory else KeyFile(nearest.ssh, f"{wanted.DIRECTORY}/ca-key.pem")
     )
     authority = certificates.choose_authority(inventory, next(iter(cas), None), choice, home)
+    on_all(needed, lambda item: certificates.require_unused(item, authority))
     creates_ca = not authority.certificate_pem
+    if choice.certificate is not None:
+        plan = replace(plan, named_ca_pem=authority.certificate_pem)
     return replace(
         plan, authority=authority, creates_ca=creates_ca, certificates=tuple(needed), own_directory=directory
     )

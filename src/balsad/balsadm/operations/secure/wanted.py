@@ -24,6 +24,12 @@ PEERS: Final = "peer-"
 """The two sides of a member, as the prefixes of their settings."""
 _CLIENT_URLS: Final = ("listen-client-urls", "advertise-client-urls")
 _PEER_URLS: Final = ("listen-peer-urls", "initial-advertise-peer-urls")
+_OF_EACH_SIDE: Final = ("cert-file", "key-file", "trusted-ca-file", "client-cert-auth")
+NAMES: Final = frozenset(
+    (*_CLIENT_URLS, *_PEER_URLS, "initial-cluster", "peer-cert-allowed-cn")
+    + tuple(side + name for side in (CLIENTS, PEERS) for name in _OF_EACH_SIDE)
+)
+"""All settings that any stage changes."""
 _DEFAULT_CLIENT_URL: Final = "http://localhost:2379"
 _DEFAULT_PEER_URL: Final = "http://localhost:2380"
 

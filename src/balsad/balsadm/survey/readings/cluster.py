@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.cluster.progress_record import Setback
     from balsad.balsadm.hosts.model.installation import Installation
     from balsad.balsadm.hosts.model.servers import EtcdServer
+    from balsad.balsadm.hosts.tls_move import TlsMove
     from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
@@ -323,6 +324,8 @@ class Facts:
     unfinished_rebuild: UnfinishedRebuild | None = None
     unpromoted: tuple[str, ...] = ()
     """The learners that have replaced a voter, and whose repair has ended before their promotion."""
+    tls_move: TlsMove | None = None
+    """Set if the hosts record that `secure` has not ended. Only `recover` reads that."""
     has_rebuild_record: bool = False
     """Whether a host has shown which members the rebuild that has made this cluster had planned."""
     retired_here: RetiredServer | None = None

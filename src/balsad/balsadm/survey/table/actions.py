@@ -122,6 +122,19 @@ class RenewCertificates(Operate):
 
 
 @dataclass(frozen=True)
+class MoveToTls(Operate):
+    """Give the members TLS or, if it `closes`, end plain HTTP."""
+
+    command = "secure"
+    needs_root = True
+    closes: bool = False
+
+    @property
+    def options(self) -> Options:
+        return {"close": self.closes}
+
+
+@dataclass(frozen=True)
 class UnsetForce(Operate):
     """Restart a member without the setting force-new-cluster."""
 

@@ -1,7 +1,8 @@
 """Rules that apply while an operation is running or interrupted. No other repair may begin then.
 
-An operation is a journaled change, such as a restore or an upgrade. `situations.py` calls these rules, in this order,
+An operation is a journaled change, such as a restore or an upgrade. `situations.py` calls three rules, in this order,
 only if this machine has an unfinished journal (`facts.repair`). The first two remove what would keep it from resuming.
+The last is for a machine without the journal.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table import blockers, unexamined
 from balsad.balsadm.survey.table.actions import (
     Abandon,
+    MoveToTls,
     Resume,
 )
 from balsad.balsadm.survey.table.case import (
@@ -69,3 +71,9 @@ def open_operation(case: Case) -> Iterator[Situation]:
         yield replace(situation, otherwise=recover_with(*gone_flag(lost)))
     else:
         yield replace(repaired_by(Resume(), SituationId.INTERRUPTED), otherwise=Abandon().line)
+
+
+def unfinished_tls_move(case: Case) -> Iterator[Situation]:
+    """Run `secure` again, which plans from what each member has."""
+    if (move := case.facts.tls_move) is not None:
+        yield repaired_by(MoveToTls(closes=move.closes), SituationId.UNFINISHED_TLS)

@@ -71,6 +71,7 @@ class SituationId(StrEnum):
     BLANK = "blank"
     UNFINISHED_REBUILD = "unfinished-rebuild"
     UNPROMOTED = "unpromoted"
+    UNFINISHED_TLS = "unfinished-tls"
     UNJOINED = "unjoined"
     UNSTARTED = "unstarted"
     ZOMBIE = "zombie"
