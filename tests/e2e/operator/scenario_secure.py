@@ -273,18 +273,18 @@ def with_sudo(hosts):
     """A user without root runs it from a machine that is no member, and is killed once."""
     *members, operator = hosts.values()
     for host in hosts.values():
-        host.run("id ops || useradd -m -p '*' -s /bin/sh ops")
+        host.run("id ops || useradd -m -d /srv/ops -p '*' -s /bin/sh ops")
     for host in members:
         host.write("/etc/sudoers.d/ops", "Defaults umask=0077\nops ALL=(ALL) NOPASSWD: ALL\n")
     operator.run("chown ops /etc/ssh/test_key")
-    prefix = "setpriv --reuid ops --regid ops --init-groups env HOME=/home/ops BALSAD_TIMING=observe_s=0"
-    balsadm = f"cd /home/ops; {prefix} {shlex.join(BALSADM)}"
+    prefix = "setpriv --reuid ops --regid ops --init-groups env HOME=/srv/ops BALSAD_TIMING=observe_s=0"
+    balsadm = f"cd /srv/ops; {prefix} {shlex.join(BALSADM)}"
 
     def as_user(command):
         print(operator.run(f"{balsadm} {command} 2>&1 < /dev/null", timeout_s=600), flush=True)
 
     as_user(f"cluster add prod --endpoints {PLAIN}")
-    kill_in(operator, f"{balsadm} secure --yes", "peers", "/home/ops")
+    kill_in(operator, f"{balsadm} secure --yes", "peers", "/srv/ops")
     as_user("recover --yes")
     as_user("certs issue app --to-dir /tmp/app")
     as_user("secure --close --yes")
