@@ -377,9 +377,8 @@ def with_kubernetes(hosts):
         print(f"{command}: {ended - began:.1f} s, longest pause {pause_s:.2f} s, load {os.getloadavg()[0]:.1f}")
         return output
 
-    observe = os.environ.get("SECURE_OBSERVE", "0")
-    measure(first, f"restart --observe {observe} --yes")
-    output = " ".join(measure(first, f"secure --observe {observe} --yes").split())
+    measure(first, "restart --yes")
+    output = " ".join(measure(first, "secure --yes").split())
     flags, command = re.search(r"host of m3 with (.*?)\. Create .*? balsadm (certs issue \S+ \S+ \S+)", output).groups()
     measure(third, command)
     began = time.monotonic()
@@ -392,7 +391,7 @@ def with_kubernetes(hosts):
             path.write_text(third.run(f"cat /tmp/app/{path.name}"))
         for writer in writers:
             writer.tls = make_tls(*map(str, paths), insecure_skip_verify=False)
-    measure(first, f"secure --close --observe {observe} --yes")
+    measure(first, "secure --close --yes")
     require_closed(hosts.values(), third)
     for host in hosts.values():
         host.run("systemctl stop etcd")
