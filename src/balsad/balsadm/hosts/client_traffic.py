@@ -52,10 +52,22 @@ def own_sockets() -> set[str]:
     """The local ends of this process's connections. balsadm must not take itself for a client that would be cut off."""
     names = set()
     for descriptor in os.listdir("/dev/fd"):
-        with suppress(OSError), socket.fromfd(int(descriptor), socket.AF_INET6, socket.SOCK_STREAM) as copy:
-            if isinstance(place := copy.getsockname(), tuple):
+        with suppress(OSError):
+            if isinstance(place := _local_address(int(descriptor)), tuple):
                 names.add(socket_name(f"{place[0]}:{place[1]}"))
     return names
+
+
+def _local_address(descriptor: int) -> object:
+    """Raises OSError unless it is a socket. `socket.fromfd` would then leak its copy, and keep a shell's input open."""
+    copy = os.dup(descriptor)
+    try:
+        opened = socket.socket(fileno=copy)
+    except OSError:
+        os.close(copy)
+        raise
+    with opened:
+        return opened.getsockname()
 
 
 def classify(active: Mapping[str, bool], received: Mapping[str, int]) -> ClientAddresses:

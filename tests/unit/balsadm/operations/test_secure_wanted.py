@@ -1,5 +1,6 @@
 """The stages of `secure` from any starting point, and which clients count as plain."""
 
+import os
 import socket
 
 import pytest
@@ -63,3 +64,13 @@ def test_balsadm_knows_its_own_connections():
         name = f"127.0.0.1:{client.getsockname()[1]}"
         assert name in own_sockets()
     assert name not in own_sockets()
+
+
+def test_listing_its_connections_keeps_no_pipe_open():
+    reader, writer = os.pipe()
+    os.set_blocking(reader, False)
+    own_sockets()
+    os.close(writer)
+
+    assert os.read(reader, 1) == b""
+    os.close(reader)
