@@ -11,6 +11,7 @@ import pytest
 from balsad.server.env.real import RealDisk
 from balsad.server.mvcc.first_puts import take_first_puts
 from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.restore import restore
 from balsad.server.mvcc.revision import KEY_BUCKET, ROW_KEY_SIZE, revision_key
 from balsad.server.mvcc.store import Store
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -103,6 +104,39 @@ def test_batched_restore_builds_the_same_index(
     assert len(many[0]) > 50
 
 
+class AttachedKeys(dict):
+    """The lease of each key, as a restore reports it. The leases 1 to 3 exist."""
+
+    def __len__(self) -> int:
+        return 3
+
+    def exists(self, lease: int) -> bool:
+        return lease <= 3
+
+    def attach(self, lease: int, key: bytes) -> None:
+        self[key] = lease
+
+
+def test_batched_restore_attaches_keys_to_their_last_leases(tmp_path: Path) -> None:
+    rnd, expected, attached = random.Random(1), {}, AttachedKeys()
+    backend = Backend.open(RealDisk(), str(tmp_path / "db"), sync=False)
+    backend.create_bucket(KEY_BUCKET)
+    # First puts, and then second puts of some of these keys.
+    for revision, number in enumerate([*range(3000), *range(0, 3000, 50)], 200):
+        key, lease, is_first = b"key%d" % number, rnd.choice([0, 0, 1, 2, 3, 4]), revision == 200 + number
+        row = KeyValue(key=key, value=bytes(rnd.choice([0, 9, 127, 128])), lease=lease, version=1 if is_first else 2)
+        row.create_revision, row.mod_revision = 200 + number, revision
+        backend.put(KEY_BUCKET, revision_key(revision, 0), row.SerializeToString())
+        expected[key] = lease
+    backend.close()
+    store = opened(tmp_path / "db")
+
+    restore(store.backend, attached)
+
+    close(store)
+    assert dict(attached.items()) == {key: lease for key, lease in expected.items() if 0 < lease <= 3}
+
+
 def test_rows_of_new_keys_are_restored_in_batches(tmp_path: Path) -> None:
     write(tmp_path / "db", 0, 200, 0.0)
     store = opened(tmp_path / "db")
@@ -110,7 +144,7 @@ def test_rows_of_new_keys_are_restored_in_batches(tmp_path: Path) -> None:
     assert runs is not None
 
     live: dict[bytes, Any] = {}
-    taken = [take_first_puts(live, run.data, run.starts, run.value_sizes) for run in runs]
+    taken = [take_first_puts(live, {}, run.data, run.starts, run.value_sizes) for run in runs]
 
     # But for those in which the revisions' varints grow.
     assert sum(map(bool, taken)) > len(taken) / 2

@@ -26,6 +26,7 @@ from balsad.server.mvcc.revision import ROW_KEY_SIZE, KeyMeta, unpack_revision
 
 _KEY_SIZE_AT: Final = ROW_KEY_SIZE + 1
 """The offset of SIZE in a row."""
+_VALUE_TAG: Final = 0x2A
 _LONG_KEY: Final = 128
 """From this size on, SIZE takes more than one byte, and the row is left to `restore`."""
 _heads: Final[dict[tuple[int, int], Struct]] = {}
@@ -48,8 +49,10 @@ Parsed = tuple[Sequence[bytes], list[KeyMeta]]
 """The keys of some rows, and for each its index entry: main, sub, create_revision and version."""
 
 
-def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], sizes: list[int]) -> int:
-    """Add rows, which begin at `starts`, to the live keys; returns the main revision of the last.
+def take_first_puts(
+    live: dict[bytes, Any], lease_by_key: dict[bytes, int], rows: bytes, starts: list[int], sizes: list[int]
+) -> int:
+    """Add rows, which begin at `starts`, to the live keys and their leases; returns the main revision of the last.
 
     `starts` are offsets in `rows`, in the order of revisions, and `sizes` are the sizes of the rows' KeyValues.
     Unless all are intact first puts, it adds nothing and returns 0.
@@ -74,8 +77,10 @@ def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], size
             if parsed is None:
                 return 0
             puts.append(parsed)
-    if not _are_intact(rows, starts, sizes, varint_size):
+    leases = _check_rest(rows, starts, sizes, varint_size)
+    if leases is None:
         return 0
+    lease_by_key.update(leases)
     before = len(live)
     for keys, metas in puts:
         live.update(zip(keys, metas, strict=True))
@@ -84,15 +89,23 @@ def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], size
     return newest
 
 
-def _are_intact(rows: bytes, starts: list[int], sizes: list[int], varint_size: int) -> bool:
-    """Check the rest of each row, which `_parse` does not read."""
+def _check_rest(rows: bytes, starts: list[int], sizes: list[int], varint_size: int) -> dict[bytes, int] | None:
+    """Check the rest of each row, which `_parse` does not read. Returns the leases by key; None for damage."""
     head_size = _head_struct(0, varint_size).size
+    leases: dict[bytes, int] = {}
     try:
-        for at, start in enumerate(starts):
-            check_fields(rows, start + head_size + rows[start + _KEY_SIZE_AT], start + ROW_KEY_SIZE + sizes[at])
+        for start, size in zip(starts, sizes, strict=True):
+            key_size = rows[start + _KEY_SIZE_AT]
+            at = start + head_size + key_size
+            end = start + ROW_KEY_SIZE + size
+            if at + 2 < end <= at + 129 and rows[at] == _VALUE_TAG and at + 2 + rows[at + 1] == end:
+                continue  # a short value, and nothing else
+            lease = check_fields(rows, at, end)
+            if lease:
+                leases[rows[start + _KEY_SIZE_AT + 1 : start + _KEY_SIZE_AT + 1 + key_size]] = lease
     except WireError:
-        return False
-    return True
+        return None
+    return leases
 
 
 def _by_key_size(rows: bytes, starts: list[int]) -> dict[int, list[int]]:

@@ -100,7 +100,14 @@ def check_fields(rows: bytes, pos: int, end: int) -> int:
         if tag >> 3 > 6:
             pos = skip_unknown(rows, pos)
             continue
-        number, pos = read_uvarint(rows, pos + 1)
+        if pos + 2 < end and rows[pos + 2] < 128 <= rows[pos + 1]:  # short varints are read inline, for speed
+            number = rows[pos + 1] - 128 + (rows[pos + 2] << 7)
+            pos += 3
+        elif pos + 1 < end and rows[pos + 1] < 128:
+            number = rows[pos + 1]
+            pos += 2
+        else:
+            number, pos = read_uvarint(rows, pos + 1)
         if tag == 0x2A:
             pos += number
         elif tag == 0x30:

@@ -274,18 +274,18 @@ class RestoreJob:
         """Yield the rows that `_index_rows` must read one by one.
 
         The file is read in runs of pages, which saves the search for free pages a second pass over it. A run that has
-        only first puts is added to the index here, in bulk, and is not yielded. That shortcut is off with leases, and
-        when restoring in slices. Of large rows, the values are left out.
+        only first puts is added to the index here, in bulk, and is not yielded. That shortcut is off when restoring
+        in slices. Of large rows, the values are left out.
         Raises: PutTwiceError.
         """
-        takes_first_puts = in_one_piece and not len(self._leases)
-        runs = self._backend.runs(KEY_BUCKET, ROW_KEY_SIZE if takes_first_puts else 0)
+        runs = self._backend.runs(KEY_BUCKET, ROW_KEY_SIZE if in_one_piece else 0)
         if runs is None:
             yield from self._backend.batches(KEY_BUCKET)
             return
         live: dict[bytes, Any] = self.index.live
+        lease_by_key = self._lease_by_key
         for run in runs:
-            newest = take_first_puts(live, run.data, run.starts, run.value_sizes) if run.starts else 0
+            newest = take_first_puts(live, lease_by_key, run.data, run.starts, run.value_sizes) if run.starts else 0
             if newest:
                 self.newest = max(newest, self.newest)
             elif isinstance(run, LargeLeaves):
