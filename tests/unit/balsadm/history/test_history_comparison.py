@@ -1,8 +1,11 @@
 """Examples of the comparison of keys. The rules on random histories are a property test."""
 
+import random
 from dataclasses import replace
 
-from balsad.balsadm.history.comparing.comparison import compare
+import pytest
+
+from balsad.balsadm.history.comparing.comparison import Changes, compare, kubernetes_roots
 from balsad.balsadm.history.comparing.key_groups import describe_keys
 from balsad.balsadm.history.comparing.key_sets import read_file_keys
 from tests.kit.balsadm.key_histories import History
@@ -53,6 +56,28 @@ def test_users_are_compared_only_if_both_sides_are_known():
     one, two = replace(unknown, users=frozenset({"root"})), replace(unknown, users=frozenset({"root", "app"}))
 
     assert (compare(one, two).theirs.users, compare(unknown, two).theirs.users) == ({"app"}, None)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_differences_that_the_reader_has_found_give_the_same_comparison(seed):
+    chance = random.Random(seed)
+    names = [b"/a/namespaces/kube-system", b"/b/namespaces/kube-system", *(b"k%d" % number for number in range(6))]
+
+    def continued(history, count):
+        for _ in range(count):
+            history.write({chance.choice(names): chance.choice([b"1", b"2", None])}, lease=chance.choice([0, 0, 7]))
+        return history.compact() if chance.random() < 0.3 else history
+
+    past = continued(History(), 8)
+    ours = continued(past.fork(), chance.choice([0, 5])).file_keys()
+    theirs = continued(past.fork() if seed % 4 else History(), 6).keys()
+    absent = list(ours.entries.keys() - theirs.entries.keys())
+    changes = Changes.applied(ours.entries, absent, dict(theirs.entries.items() - ours.entries.items()))
+
+    result = compare(ours, replace(theirs, entries=changes.result, changes=changes))
+
+    assert result == compare(ours, theirs)
+    assert result.theirs.kubernetes_roots == kubernetes_roots(theirs.entries)
 
 
 def test_a_compaction_does_not_change_the_keys_of_a_file(tmp_path):

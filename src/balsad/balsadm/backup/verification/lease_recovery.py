@@ -24,14 +24,13 @@ from typing import Any, Final
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.chain import Base, Chain, following
 from balsad.balsadm.backup.catalog.segment_store import UNREADABLE, ChangeStore
-from balsad.balsadm.backup.formats.catching_up import PUT_BYTES, lease_ttls_of, rows_after
+from balsad.balsadm.backup.formats.catching_up import lease_ttls_of
 from balsad.balsadm.backup.formats.segment import LeaseList, SegmentError, lease_lists, lease_ttls
 from balsad.balsadm.backup.restore_points.outcomes import RestorePoint
 from balsad.balsadm.backup.verification.verify import fetch
 from balsad.balsadm.base.problem import Problem
-from balsad.client.encoding import decode
-from balsad.client.messages import KeyValue
 from balsad.server.offline.db_file import open_view
+from balsad.server.offline.db_rows import read_rows
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage.bolt.tree import View
 
@@ -49,19 +48,22 @@ class LeaseUse:
 
 def read_lease_use(view: View, after_revision: int) -> LeaseUse:
     """Replay the rows of a db to find which leases have keys. Only deletions after `after_revision` count."""
+    from balsad.server.proto.kv_pb2 import KeyValue  # most commands that import this module need no protobuf
+
     # `leased` maps each present key to its lease. `deleted` has the leases that have lost a key by a deletion.
     leased: dict[bytes, int] = {}
     deleted: set[int] = set()
-    for name, value in rows_after(view, 0):
-        kv = decode(KeyValue, value)
-        previous = leased.pop(kv.key, 0)
-        # A row's name begins with its revision, in eight bytes. That of a deletion is longer than that of a put.
-        if len(name) == PUT_BYTES:  # a put, which shows that the key's previous lease had not ended
-            deleted.discard(previous)
-            if kv.lease:
-                leased[kv.key] = kv.lease
-        elif previous and int.from_bytes(name[:8], "big") > after_revision:
-            deleted.add(previous)
+    for rows in read_rows(view):
+        tombstones = set(rows.tombstones)
+        for at, kv in enumerate(map(KeyValue.FromString, rows.kvs)):
+            previous = leased.pop(kv.key, 0)
+            if at not in tombstones:  # a put, which shows that the key's previous lease had not ended
+                if previous:
+                    deleted.discard(previous)
+                if kv.lease:
+                    leased[kv.key] = kv.lease
+            elif previous and rows.revisions[at] > after_revision:
+                deleted.add(previous)
     attached = set(leased.values())
     return LeaseUse(attached, deleted - attached)
 

@@ -110,6 +110,22 @@ class Past:
         return min((at for at in revisions.intersection(self._revisions) if at > self.compacted), default=None)
 
 
+class Changes(NamedTuple):
+    """The entries `result` are `base` without the keys `absent`, and with the entries `differing`."""
+
+    base: Mapping[bytes, bytes]
+    result: Mapping[bytes, bytes]
+    absent: Sequence[bytes]
+    differing: Mapping[bytes, bytes]
+
+    @classmethod
+    def applied(cls, base: Mapping[bytes, bytes], absent: Sequence[bytes], differing: Mapping[bytes, bytes]) -> Changes:
+        result = {**base, **differing}
+        for key in absent:
+            del result[key]
+        return cls(base, result, absent, differing)
+
+
 @dataclass(frozen=True, slots=True)
 class KeySet:
     """All keys of a cluster or a copy at one revision."""
@@ -123,6 +139,8 @@ class KeySet:
     leases: frozenset[int] | None = None
     past: Past | None = field(default=None, compare=False, repr=False)
     """The earlier writes that its file still has; None if they are not known."""
+    changes: Changes | None = field(default=None, compare=False, repr=False)
+    """How `entries` differ from those of another set, if their reader has found that out."""
 
     def digest(self) -> int:
         """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
@@ -204,7 +222,7 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
     """
     # Only the identical entries and the totals need all keys. The other rules see the entries that differ.
     all_ours, all_theirs = ours, theirs
-    ours, theirs = _without_identical(all_ours, all_theirs), _without_identical(all_theirs, all_ours)
+    ours, theirs = _only_differences(all_ours, all_theirs)
     # `limit` is the last revision that the sides can have shared, by all the evidence of differences.
     once_identical, refuted = _search_pasts(ours, theirs)
     bounds = [revision - 1 for revision in (*unshared, *refuted)]
@@ -212,7 +230,9 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
     identical = {_MOD_REVISION(packed)[0] for key, packed in all_ours.entries.items() if key not in ours.entries}
     key_count = max(len(all_ours.entries), len(all_theirs.entries))
     common = _common_revision(ours, theirs, limit, chain(identical, once_identical), key_count)
-    our_roots, their_roots = kubernetes_roots(all_ours.entries), kubernetes_roots(all_theirs.entries)
+    our_namespaces = [key for key in all_ours.entries if key.endswith(_SYSTEM_NAMESPACE)]
+    their_keys = chain(filter(all_theirs.entries.__contains__, our_namespaces), theirs.entries)
+    our_roots, their_roots = kubernetes_roots(our_namespaces), kubernetes_roots(set(their_keys))
     if common is not None and our_roots and their_roots and _precedes_kubernetes(common, all_ours, all_theirs):
         common = None
     # Both calls add to `conflicts`.
@@ -259,6 +279,17 @@ def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:
     )
 
 
+def _only_differences(ours: KeySet, theirs: KeySet) -> tuple[KeySet, KeySet]:
+    """Both sides without their identical entries."""
+    changes = theirs.changes
+    if changes is None or changes.base is not ours.entries or changes.result is not theirs.entries:
+        return _without_identical(ours, theirs), _without_identical(theirs, ours)
+    our_keys = chain(changes.absent, filter(ours.entries.__contains__, changes.differing))
+    return replace(ours, entries={key: ours.entries[key] for key in our_keys}), replace(
+        theirs, entries=changes.differing
+    )
+
+
 def _without_identical(side: KeySet, other: KeySet) -> KeySet:
     """The entries of `side` that the other side does not have."""
     other_entry = other.entries.get
@@ -266,7 +297,7 @@ def _without_identical(side: KeySet, other: KeySet) -> KeySet:
 
 
 def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entry | None]]:
-    """Each key of `side` with both entries. The sides come from `_without_identical`."""
+    """Each key of `side` with both entries. The sides come from `_only_differences`."""
     for key, packed in side.entries.items():
         yield key, _unpack(packed), other.entry(key)
 

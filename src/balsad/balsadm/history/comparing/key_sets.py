@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import EncodedScan
-from balsad.balsadm.history.comparing.comparison import KeySet, Past, pack_entries
+from balsad.balsadm.history.comparing.comparison import Changes, KeySet, Past, pack_entries
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.output.progress import stage
@@ -99,7 +99,7 @@ async def read_live_keys(
     """The keys of a running member at a revision, by default its present one. Raises RequestError.
 
     Without a quorum, it cannot list its users, roles and leases. `similar` does not change the result: the keys that
-    are identical in it share its memory.
+    are identical in it share its memory, and `compare` need not find them again.
     """
     known = {} if similar is None else similar.entries
     keys = await _read_uncompacted(client, revision, known, serializable=not has_quorum)
@@ -160,7 +160,5 @@ async def _read_pages(client: Client, revision: int, known: Mapping[bytes, bytes
         return KeySet(scan.revision, differing)
     absent = list(unseen)
     unseen.clear()
-    entries = {**known, **differing}
-    for key in absent:
-        del entries[key]
-    return KeySet(scan.revision, entries)
+    changes = Changes.applied(known, absent, differing)
+    return KeySet(scan.revision, changes.result, changes=changes)
