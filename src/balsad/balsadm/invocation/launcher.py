@@ -19,10 +19,12 @@ from balsad.balsadm.hosts.transport.reading import HostReadings
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.host_lock import Owner
+from balsad.balsadm.operations.engine.intent import require_touched
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, diagnose_member
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 
 ClaimFactory: TypeAlias = Callable[[Context, str, Sequence[Owner]], TargetClaim]
 """Makes the claim that suspends the guards. See `Runner.make_claim`."""
@@ -37,6 +39,8 @@ class Diagnosed:
 
     members: Sequence[MemberStatus]
     host_readings: HostReadings
+    at_fault: Sequence[MemberFacts] = ()
+    """The members that the finding is about. The plan must change one of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +74,7 @@ class Launcher:
             observe_s=_observe_s(context.flag("observe")),
             report_member=partial(_report_member, context.output),
             host_readings=None if self.survey is None else self.survey.host_readings,
+            check_intent=partial(require_touched, members=self.survey.at_fault if self.survey else ()),
         )
 
     def start(self, *, supersedes: bool = False) -> Runner:

@@ -22,6 +22,7 @@ from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.failed_repairs import forget_failures, record_failure
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
 from balsad.balsadm.doctor.control_plane.empty_store import find_empty_store
@@ -66,6 +67,7 @@ from balsad.balsadm.survey.table.actions import (
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers, returned_members
 from balsad.balsadm.survey.table.moved_hosts import with_implied_addresses
+from balsad.balsadm.survey.table.repair_checks import failure_key, members_at_fault
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 from balsad.balsadm.texts import Note
 
@@ -168,10 +170,12 @@ class Recovery:
                     report, situation = self._settled()
                     continue
             if action is None or action in self.attempted:
+                if action is not None:
+                    record_failure(failure_key(report.facts, action))
                 self._hand_over(report, situation, has_failed=action is not None)
                 return
             self.attempted.add(action)
-            self._act(report, situation, action)
+            self._attempt(report, situation, action)
             if self.output.code or self.context.flags.on("dry-run"):
                 return
             if situation.id is SituationId.UNFINISHED_REBUILD:
@@ -227,6 +231,7 @@ class Recovery:
             urls = [url for member in report.facts.members for url in member.client_urls]
             found = find_empty_store(self.session, report.facts) or check_control_plane(self.output, urls)
             report = replace(report, findings=[*report.findings, *found])
+        forget_failures(failure_key(report.facts, action) for action in self.attempted)
         self.dialog.conclude(report, has_changed=bool(self.steps))
         if self.answers.source and not self.has_used_source:
             unused = Problem("source-unused", code=REFUSED, source=self.answers.source)
@@ -345,6 +350,14 @@ class Recovery:
         has_taken_over = answer.name == self.context.name
         return not (step.code or has_taken_over or self.context.flags.on("dry-run"))
 
+    def _attempt(self, report: Examination, situation: Situation, action: RecoveryAction) -> None:
+        """Run an action, and record it if it fails. An earlier failure is only shown: its cause may be gone."""
+        if failed_at := situation.facts.get("failed_at"):
+            self.output.show(Report(situation=[Note("next.already-tried", {"time": failed_at})]))
+        self._act(report, situation.with_facts(failed_at=""), action)
+        if self.output.code in (FAILED, PARTLY):
+            record_failure(failure_key(report.facts, action))
+
     def _act(self, report: Examination, situation: Situation, action: RecoveryAction) -> None:
         match action:
             case StartMembers():
@@ -422,7 +435,8 @@ class Recovery:
             gone = (*action.gone, *sorted(self.answers.gone.intersection(report.facts.waiting_names) - {*action.gone}))
             requested = replace(action, members=(*action.members, *self.context.flags.texts("members")), gone=gone)
         step = DelegatedContext(self.context, requested)
-        survey = Diagnosed(report.members, self._host_readings.without(_changing_hosts(report)))
+        readings = self._host_readings.without(_changing_hosts(report))
+        survey = Diagnosed(report.members, readings, members_at_fault(report.facts, situation))
         self.dialog.announce(situation, requested)
         with step.running():
             try:

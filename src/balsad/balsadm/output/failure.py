@@ -14,7 +14,10 @@ def way_out(texts: Texts, situation: Mapping[str, object], command: Advice, *oth
 
     `situation` has the fields of its text. That text is the condition of `command`; `others` are the fallbacks.
     """
-    first = NextStep(Note(texts.variant("situation", situation), situation), command)
+    condition = Note(texts.variant("situation", situation), situation)
+    if (time := situation.get("failed_at")) and situation["id"] != "persists":  # whose text says so itself
+        condition = Note("next.after-failure", {"tried": Note("next.already-tried", {"time": time}), "text": condition})
+    first = NextStep(condition, command)
     otherwise = Note(texts.otherwise_id({"situation": situation}), {})
     steps = [first, *(NextStep(otherwise, other) for other in others if other)]
     if start := situation.get("empty_start"):

@@ -22,6 +22,7 @@ from balsad.balsadm.base.journal import CHANGED_MEMBERS, Journal, unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_root
 from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster.failed_repairs import read_failures
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
@@ -57,6 +58,7 @@ def initial_facts(sources: SurveyInputs) -> Facts:
         endpoints=connection.endpoints,
         credentials=connection.etcdctl_credentials,
         repair=repair,
+        failed_repairs=read_failures(),
         unread=tuple(unread),
     )
 

@@ -31,6 +31,7 @@ from balsad.balsadm.survey.table import (
 from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.survey.table.repair_checks import with_earlier_failure
 from balsad.balsadm.survey.table.situation import Question, Situation
 from balsad.balsadm.survey.table.situation import SituationId as Id
 
@@ -342,7 +343,7 @@ def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
     case = Case(facts, answers or Answers())
 
     def find(stage: Stage) -> list[Situation]:
-        return [situation for rule in RULES[stage] for situation in rule.find(case)]
+        return [with_earlier_failure(facts, situation) for rule in RULES[stage] for situation in rule.find(case)]
 
     if facts.repair is not None:
         return find(Stage.OPERATION)

@@ -230,3 +230,25 @@ def test_a_member_joins_only_if_it_and_its_peers_trust_each_other(signer, truste
         refused = None
 
     assert refused == (None if trusted == "old new" else ("peer-untrusted", "m3"))
+
+
+@pytest.mark.long
+def test_a_start_that_has_failed_is_not_advised_as_if_it_were_new(tmp_path, monkeypatch):
+    def failure_times(command):
+        situations = [finding["facts"].get("situation") for finding in run(command, code=1)["findings"]]
+        return [situation.get("failed_at") for situation in situations if situation]
+
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        cluster[0].kill()
+        cluster[0].flags = ["--no-such-flag"]
+        cluster[0].write_script(cluster.initial)
+        assert not any(failure_times("doctor"))
+
+        assert balsadm("recover", "--yes").code == 1
+
+        assert any(failure_times("doctor"))
+        assert any(failure_times("status"))
+        cluster[0].flags = []
+        cluster[0].write_script(cluster.initial)
+        run("recover", "--yes")
+        assert not list((cluster.state / "failed").iterdir())

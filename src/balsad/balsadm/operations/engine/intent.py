@@ -8,6 +8,7 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -21,6 +22,7 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 
 TIMEOUT_S: Final = 300.0
 
@@ -182,4 +184,24 @@ def known_member(status: MemberStatus) -> KnownMember:
     member = status.member
     return KnownMember(
         id=f"{member.ID:x}", name=status.name, peer_urls=tuple(member.peerURLs), is_learner=member.isLearner
+    )
+
+
+def require_touched(intent: Intent, members: Sequence[MemberFacts]) -> None:
+    """Raise Problem if a plan changes single members, but none of those that its finding is about."""
+    is_for_whole_cluster = intent.is_new_cluster or not (intent.hosts or intent.removed or intent.joined)
+    if members and not is_for_whole_cluster and not any(_touches(intent, member) for member in members):
+        names = ", ".join(member.name for member in members)
+        raise Problem("plan-misses-fault", code=REFUSED, members=names).suggest(balsadm("doctor"))
+
+
+def _touches(intent: Intent, member: MemberFacts) -> bool:
+    """A member that has not joined has no name yet, and one with wrong settings has other URLs than the list."""
+    changed: list[MemberHost | KnownMember] = [*intent.hosts, *intent.joined]
+    places = {(host.ssh, host.data_dir) for host in intent.hosts}
+    own = member.installation.host if member.installation else None
+    return (
+        member.id in {f"{member_id:x}" for member_id in intent.removed}
+        or any(other.name == member.name or set(other.peer_urls) & set(member.peer_urls) for other in changed)
+        or (own is not None and (own.ssh, own.data_dir) in places)
     )

@@ -109,6 +109,8 @@ class Runner:
     """Prints why a member has not come back. The steps receive it as `Runtime.report_member`."""
     host_readings: HostReadings | None = None
     """Of the diagnosis that has chosen the operation. The first plan uses them; the second reads the hosts again."""
+    check_intent: Callable[[Intent], None] = lambda _: None
+    """Rejects a plan that cannot repair what that diagnosis has found."""
 
     @property
     def interrupted(self) -> Journal | None:
@@ -161,6 +163,7 @@ class Runner:
             journal.facts = {"kind": kind.KIND, "cluster": title, GOAL: to_plain(goal), **facts_of(planned)}
             journal.facts = journal.facts | data_gate.facts | within
             operation = kind(cluster, journal)
+            self.check_intent(operation.intent())
             _check_hosts(self.output, operation.intent(), self.session.connection.endpoints)
             return operation
 

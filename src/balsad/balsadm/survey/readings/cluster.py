@@ -279,6 +279,8 @@ class Facts:
     credentials: Mapping[str, str] = field(default_factory=dict)
     """The ETCDCTL_* variables that select balsadm's TLS files and user. They never contain a password."""
     repair: OpenRepair | None = None
+    failed_repairs: Mapping[str, float] = field(default_factory=dict)
+    """When repairs have recently failed on this machine, by `repair_checks.failure_key`."""
 
     # ---- from the survey
     state: ClusterState | None = None

@@ -7,7 +7,9 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "next.first": "Next: {command}",
     "next.other": "Or: {command}",
-    "next.retry": "To try again: {command}",
+    "next.retry": "Once that cause is gone, repeat the command: {command}",
+    "next.already-tried": "This repair was run at {time}, and has not helped. Correct the cause before you repeat it; `balsadm doctor -v` shows what the members log.",
+    "next.after-failure": "{tried} {text}",
     "next.changes": "{description} (makes changes):",
     "next.reads": "{description} (changes nothing):",
     "flag.observe": "How long the first changed member must keep running before the next is changed (default: 45s; 0: skip)",
@@ -60,6 +62,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.lock-lease-too-long": "The lease {lease} locks this cluster for another {seconds} s. If no other operation is running, revoke it: $ {etcdctl} lease revoke {lease}",
     "operation.lock-failed": "Nothing was changed, because a data directory cannot be locked. If its disk has failed permanently, stop that member and treat its host as lost: `member remove`, `recover quorum` and `restore` accept --gone.",
     "problem.plan-changed": "The cluster or its hosts changed after the plan was shown. Nothing was changed. Run the command again to see the new plan.",
+    "problem.plan-misses-fault": "The repair cannot help: its plan would not change {members:and}, where the fault is. Nothing was changed.",
     "problem.operation-overtaken": "The locks of {repair} were taken over or removed after it was interrupted, so its plan may be outdated. Nothing was changed. ¶Give it up: {next}",
     "problem.member-crashed": "The process of {member} ended {seconds} s after the member had become healthy. Check its log on its host, and run `{next}`.",
     "problem.members-unexpected": "The member list has the peer URLs {found}, but should have {expected}. ¶For details: {next}",

@@ -7,7 +7,9 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "next.first": "下一步：{command}",
     "next.other": "或者：{command}",
-    "next.retry": "如需重试：{command}",
+    "next.retry": "消除该原因后，再次运行：{command}",
+    "next.already-tried": "该修复已于 {time} 运行过，但没有效果。再次运行前请先排除原因；`balsadm doctor -v` 会显示成员的日志。",
+    "next.after-failure": "{tried}{text}",
     "next.changes": "{description}（会做出更改）：",
     "next.reads": "{description}（不做任何更改）：",
     "flag.observe": "第一个成员变更后须持续运行多久才继续变更下一个（默认 45s；0 表示跳过）",
@@ -60,6 +62,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.lock-lease-too-long": "租约 {lease} 还会锁定此集群 {seconds} 秒。如果没有其他操作在运行，请撤销它：$ {etcdctl} lease revoke {lease}",
     "operation.lock-failed": "无法锁定数据目录，因此未做任何更改。如果磁盘已永久损坏，请停止该成员并将其主机视为已丢失：`member remove`、`recover quorum` 和 `restore` 都支持 --gone。",
     "problem.plan-changed": "显示计划之后，集群或主机发生了变化。未做任何更改。请重新运行命令以查看新计划。",
+    "problem.plan-misses-fault": "该修复无济于事：故障在 {members}，但计划不会更改这些成员。未做任何更改。",
     "problem.operation-overtaken": "{repair} 中断后，它的锁已被接管或删除，计划可能已过时。未做任何更改。¶请放弃该操作：{next}",
     "problem.member-crashed": "{member} 恢复健康 {seconds} 秒后进程退出。请在其主机上查看日志，并运行 `{next}`。",
     "problem.members-unexpected": "成员列表中的 peer URL 为 {found}，但应为 {expected}。¶查看详情：{next}",
