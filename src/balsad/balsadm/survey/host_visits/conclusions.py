@@ -17,7 +17,8 @@ from balsad.balsadm.survey.readings.host import ForeignServer, HostAccess
 
 def with_visits(facts: Facts, visits: Mapping[str, MemberFacts]) -> Facts:
     """Add the evidence of the hosts, and correct the verdicts that it contradicts."""
-    members = tuple(_corrected(visits.get(member.name, member)) for member in facts.members)
+    # A zombie is never visited, and may have the name of the member that has replaced it.
+    members = tuple(item if item.is_zombie else _corrected(visits.get(item.name, item)) for item in facts.members)
     unread = list(facts.unread)
     for member in members:
         if member.host.access.has_failed:
