@@ -94,10 +94,10 @@ def _check_rest(rows: bytes, starts: list[int], sizes: list[int], varint_size: i
     head_size = _head_struct(0, varint_size).size
     leases: dict[bytes, int] = {}
     try:
-        for start, size in zip(starts, sizes, strict=True):
+        for number, start in enumerate(starts):
             key_size = rows[start + _KEY_SIZE_AT]
             at = start + head_size + key_size
-            end = start + ROW_KEY_SIZE + size
+            end = start + ROW_KEY_SIZE + sizes[number]
             if at + 2 < end <= at + 129 and rows[at] == _VALUE_TAG and at + 2 + rows[at + 1] == end:
                 continue  # a short value, and nothing else
             lease = check_fields(rows, at, end)
