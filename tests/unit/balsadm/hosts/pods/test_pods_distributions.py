@@ -16,8 +16,8 @@ NAMES = ClusterNames(addresses=("cp1", "cp2", "cp3"), survivor="cp2", member_id=
     ("installer", "task", "expected"),
     [
         ("k3s", Task.REPLACE_MEMBER, "delete node node1`.*https://cp2:6443"),
-        ("rke2", Task.RECOVER_QUORUM, "cp1,cp2,cp3.*cp2.*--cluster-reset.*cp1, cp3.*https://cp2:9345"),
-        ("k3s", Task.RESTORE, "cp1.*--cluster-reset-restore-path.*cp2, cp3.*https://cp1:6443"),
+        ("rke2", Task.RECOVER_QUORUM, "cp1,cp2,cp3.*cp2.*--cluster-reset.*cp1(, |、)cp3.*https://cp2:9345"),
+        ("k3s", Task.RESTORE, "cp1.*--cluster-reset-restore-path.*cp2(, |、)cp3.*https://cp1:6443"),
         ("k0s", Task.REPLACE_MEMBER, "cp2.*etcd leave --peer-address cp1"),
         ("k0s", Task.RECOVER_QUORUM, "restore /var/lib/k0s/etcd --to-file.*--to-dir /var/lib/k0s/etcd"),
         ("talos", Task.REPLACE_MEMBER, "--nodes cp2 etcd remove-member 8e9e.*--nodes cp1 reset"),
