@@ -13,7 +13,7 @@ from balsad.balsadm.hosts.tls_move import TlsMove
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.survey.member_files.data_position import DataPosition
-from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, OpenRepair, Server
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import (
@@ -113,7 +113,7 @@ def survey(*states, **fields):
         health, host = (STATES | OTHER_STATES)[state]
         responds = state in ("up", "cut-off", "forced", "unlogged")
         members.append(
-            MemberFacts(
+            Server(
                 name=f"m{number}",
                 id=str(number),
                 peer_urls=(f"https://10.0.0.{number}:2380",),

@@ -17,7 +17,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.doctor.http_probes import map_concurrently
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 
 _SETTING: Final = "enable-grpc-gateway"
 
@@ -32,7 +32,7 @@ def with_gateway_findings(facts: Facts, connection: Connection) -> Facts:
         if server.settings.config_path and _SETTING not in server.flags:
             config_paths[member.name] = server.settings.config_path
 
-    def is_off(member: MemberFacts) -> bool:
+    def is_off(member: Server) -> bool:
         with closing(routes.connect_http(member.endpoint, page_tls(connection), REQUEST_S)) as http:
             http.request("POST", "/v3/maintenance/status", body="{}")
             return http.getresponse().status == HTTPStatus.NOT_FOUND

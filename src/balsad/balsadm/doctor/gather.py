@@ -20,7 +20,7 @@ from balsad.balsadm.doctor.key_hashes import REQUEST_S, comparable_voters, read_
 from balsad.balsadm.history.writing.elections import read_elections
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
+    Server,
     Unread,
 )
 from balsad.base.load import PROBE_KEY
@@ -95,7 +95,7 @@ def with_metrics(facts: Facts, connection: Connection, texts: Texts, *, uses_ssh
 
     tls = page_tls(connection)
 
-    def read_metrics(member: MemberFacts) -> MemberFacts:
+    def read_metrics(member: Server) -> Server:
         return http_probes.read_metrics(member, connection, tls, texts, uses_ssh=uses_ssh)
 
     updated_by_id = {}
@@ -118,7 +118,7 @@ def with_peer_ports(facts: Facts) -> Facts:
     results = http_probes.map_concurrently(urls, http_probes.connect)
     errors = {url: result.reason for url, result in results if isinstance(result, Unknown)}
 
-    def with_error(member: MemberFacts) -> MemberFacts:
+    def with_error(member: Server) -> Server:
         url_errors = [errors.get(url, "") for url in member.peer_urls]
         have_all_failed = bool(url_errors) and all(url_errors)
         return replace(member, peer_error=url_errors[0]) if have_all_failed else member

@@ -35,14 +35,14 @@ from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, MemberFacts, Unread
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Server, Unread
 from balsad.balsadm.survey.readings.host import HostAccess
 
 
 def with_host_findings(facts: Facts, output: Reporter, *, is_requested: bool) -> Facts:
     """Add what would block a repair on each host. `is_requested` says that the operator has named this check."""
 
-    def check(member: MemberFacts) -> list[Finding | Unread]:
+    def check(member: Server) -> list[Finding | Unread]:
         expects_repairs = is_requested or member.name in facts.host_names
         return _HostCheck(facts, member, facts.installations[member.name], output, expects_repairs).run()
 
@@ -63,7 +63,7 @@ class _HostCheck:
     """Applies the table above to one member's host."""
 
     facts: Facts
-    member: MemberFacts
+    member: Server
     installation: Installation
     output: Reporter
     expects_repairs: bool
@@ -142,8 +142,8 @@ def _is_experiment(installation: Installation) -> bool:
 
 def _check_repairable(
     installation: Installation,
-    member: MemberFacts,
-    members: Sequence[MemberFacts],
+    member: Server,
+    members: Sequence[Server],
     endpoints: Sequence[str],
     output: Reporter,
 ) -> None:

@@ -21,7 +21,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
-from balsad.balsadm.survey.readings.cluster import CertificateFacts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Server
 from balsad.balsadm.texts import Texts
 from balsad.base.small_files import read_small_file
 from balsad.base.tls.names import is_for_host
@@ -44,8 +44,8 @@ def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tup
 
 
 def read_metrics(
-    member: MemberFacts, connection: Connection, tls: SSLContext | None, texts: Texts, *, uses_ssh: bool
-) -> MemberFacts:
+    member: Server, connection: Connection, tls: SSLContext | None, texts: Texts, *, uses_ssh: bool
+) -> Server:
     """Add a member's metrics, clock and quota. Raises like `fetch_metrics`.
 
     If its URL does not serve them, they are read on its host, where they may have a listener of their own.

@@ -15,7 +15,7 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     KeyHash,
-    MemberFacts,
+    Server,
 )
 from balsad.errors import CompactedError, PermissionDeniedError, RequestError, UserEmptyError
 
@@ -28,7 +28,7 @@ HASH_S: Final = 20.0
 _HASH_RETRIES: Final = 2
 
 
-def comparable_voters(facts: Facts) -> list[MemberFacts]:
+def comparable_voters(facts: Facts) -> list[Server]:
     """Return the members to ask for a hash."""
     voters = [member for member in facts.members if member.is_alive and not member.is_learner]
     if facts.has_quorum:
@@ -37,9 +37,7 @@ def comparable_voters(facts: Facts) -> list[MemberFacts]:
     return voters
 
 
-def read_hashes(
-    client: Client, loop: SmallLoop, voters: Sequence[MemberFacts]
-) -> tuple[list[KeyHash], dict[str, Unknown]]:
+def read_hashes(client: Client, loop: SmallLoop, voters: Sequence[Server]) -> tuple[list[KeyHash], dict[str, Unknown]]:
     """Return the hashes that could be read and, by name, why each other member has sent none."""
     hashes, errors = _hashes_at(client, loop, voters, min(member.revision for member in voters))
     for _ in range(_HASH_RETRIES):
@@ -61,12 +59,12 @@ def _has_met_compaction(hashes: Sequence[KeyHash], errors: Mapping[str, RequestE
 
 
 def _hashes_at(
-    client: Client, loop: SmallLoop, voters: Sequence[MemberFacts], revision: int
+    client: Client, loop: SmallLoop, voters: Sequence[Server], revision: int
 ) -> tuple[list[KeyHash], dict[str, RequestError]]:
     """Return the hashes that could be read, and the error of each other member by its name."""
     errors: dict[str, RequestError] = {}
 
-    async def ask(member: MemberFacts) -> KeyHash | None:
+    async def ask(member: Server) -> KeyHash | None:
         try:
             response = await call_endpoint(
                 client, member.endpoint, lambda single: single.maintenance.hash_kv(revision, timeout=HASH_S)
@@ -80,10 +78,10 @@ def _hashes_at(
     return list(filter(None, hashes)), errors
 
 
-def _common_revision(client: Client, loop: SmallLoop, voters: Sequence[MemberFacts]) -> int:
+def _common_revision(client: Client, loop: SmallLoop, voters: Sequence[Server]) -> int:
     """Ask for the newest revision that all these members are known to have reached."""
 
-    async def ask(member: MemberFacts) -> int:
+    async def ask(member: Server) -> int:
         try:
             status = await call_endpoint(
                 client, member.endpoint, lambda single: single.maintenance.status(timeout=REQUEST_S)

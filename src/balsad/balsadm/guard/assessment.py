@@ -30,7 +30,7 @@ from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.survey.cluster_survey import probe_facts
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts.message import statement_of
 from balsad.errors import RequestError
@@ -85,7 +85,7 @@ def _has_api_server(context: Context) -> bool:
         return True
 
 
-def _member(member: MemberFacts, findings: frozenset[Key], *, has_metrics: bool) -> Member:
+def _member(member: Server, findings: frozenset[Key], *, has_metrics: bool) -> Member:
     """Reduce a member's facts to what the rules need.
 
     `has_metrics`: without the others' metrics, a member that only this machine cannot reach seems to be down.

@@ -24,7 +24,7 @@ from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, diagnose_member
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 
 ClaimFactory: TypeAlias = Callable[[Context, str, Sequence[Owner]], TargetClaim]
 """Makes the claim that suspends the guards. See `Runner.make_claim`."""
@@ -39,7 +39,7 @@ class Diagnosed:
 
     members: Sequence[MemberStatus]
     host_readings: HostReadings
-    at_fault: Sequence[MemberFacts] = ()
+    at_fault: Sequence[Server] = ()
     """The members that the finding is about. The plan must change one of them."""
 
 

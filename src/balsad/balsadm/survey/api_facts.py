@@ -34,8 +34,8 @@ from balsad.balsadm.survey.member_search.revision_gaps import with_revision_gaps
 from balsad.balsadm.survey.member_search.second_clusters import with_second_clusters
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
     OpenRepair,
+    Server,
     Unread,
     members_of,
 )
@@ -143,7 +143,7 @@ def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) ->
     return not is_status_command or may_follow_manual_fix
 
 
-def _describe_members(session: ClusterSession, statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
+def _describe_members(session: ClusterSession, statuses: Sequence[MemberStatus]) -> tuple[Server, ...]:
     """Convert the probes, mark the zombies (removed members that are listed again), and make the names unique."""
     members = members_of(statuses)
     zombie_ids = {f"{zombie.member.ID:x}" for zombie in find_zombies(statuses, session.recorded)}

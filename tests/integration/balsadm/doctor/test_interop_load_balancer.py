@@ -8,7 +8,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import newest
 
@@ -17,7 +17,7 @@ def findings(endpoint, config):
     settings = MemberSettings(arguments=("etcd", "--config-file=/etcd.yml"), files={"/etcd.yml": config})
     installation = Installation(host=MemberHost(name="m1"), running=describe_server(settings))
     facts = Facts(
-        now=0, members=(MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint, installation=installation),)
+        now=0, members=(Server(name="m1", id="1", role="leader", endpoint=endpoint, installation=installation),)
     )
     return [own.id for own in with_gateway_findings(facts, Connection(endpoints=(endpoint,))).host_findings]
 

@@ -29,8 +29,8 @@ from balsad.balsadm.survey.readings.cluster import (
     Facts,
     KeyHash,
     MachineFacts,
-    MemberFacts,
     OpenRepair,
+    Server,
     Unread,
 )
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
@@ -53,8 +53,8 @@ def page(*, changes: int = 2, compacted: int = 480_000) -> Metrics:
     return Metrics(PAGE.format(changes=changes, compacted=compacted, started=NOW - 7200))
 
 
-def member(number: int) -> MemberFacts:
-    return MemberFacts(
+def member(number: int) -> Server:
+    return Server(
         name=f"etcd0{number}",
         id=str(number),
         client_urls=(f"https://10.0.0.3{number}:2379",),
@@ -135,7 +135,7 @@ PORT_TAKEN = Finding(
 DATA_LOST = Finding(id="data-lost", about="prod", remedy="balsadm recover", facts={"revision": 1, "saved": 9})
 
 
-def without_quorum(*members: MemberFacts, state: ClusterState = ClusterState.NO_QUORUM) -> Facts:
+def without_quorum(*members: Server, state: ClusterState = ClusterState.NO_QUORUM) -> Facts:
     return replace(HEALTHY, members=members, state=state, hashes=())
 
 

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.doctor.gather import with_metrics
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.texts import Texts
 
 
@@ -26,7 +26,7 @@ def test_http_endpoints_are_queried_for_a_member_address_without_a_scheme() -> N
     server = HTTPServer(("127.0.0.1", 0), Page)
     threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     endpoint = f"127.0.0.1:{server.server_port}"
-    member = MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint)
+    member = Server(name="m1", id="1", role="leader", endpoint=endpoint)
     facts = Facts(now=0.0, members=(member,))
     try:
         facts = with_metrics(facts, Connection(endpoints=(endpoint,)), Texts("en"), uses_ssh=False)

@@ -21,7 +21,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.terminal import Color, Colored
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.situation import SituationId
 from balsad.base.go.sizes import humanize_bytes
 
@@ -99,7 +99,7 @@ def _show_members(context: Context, report: Examination) -> None:
     )
 
 
-def _show_space(context: Context, members: Sequence[MemberFacts]) -> None:
+def _show_space(context: Context, members: Sequence[Server]) -> None:
     """The quota usage of the fullest member."""
     if limited := [member for member in members if member.quota]:
         fullest = max(limited, key=lambda member: member.size / member.quota)
@@ -134,7 +134,7 @@ def _show_backups(context: Context, report: Examination) -> None:
         output.result["changes"] = [fields[0]["changes"]]
 
 
-def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:
+def _json(member: MemberStatus, facts: Server) -> dict[str, object]:
     status = member.status
     fields: dict[str, object] = {
         "name": member.name,
@@ -149,13 +149,13 @@ def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:
     return fields | {"quota": facts.quota, "applied": status.raftAppliedIndex}
 
 
-def _health(member: MemberStatus, facts: MemberFacts) -> str:
+def _health(member: MemberStatus, facts: Server) -> str:
     if facts.host.waits_without_data:
         return "empty"
     return "crash-loop" if facts.crashes else member.health.value
 
 
-def _row(context: Context, member: MemberStatus, facts: MemberFacts) -> tuple[str | Colored, ...]:
+def _row(context: Context, member: MemberStatus, facts: Server) -> tuple[str | Colored, ...]:
     health = Colored(context.text(f"health.{_health(member, facts)}"), _HEALTH_COLORS.get(member.health, Color.ERROR))
     if member.status is None or not member.is_alive:
         role = context.text("role.learner") if member.member.isLearner else "-"

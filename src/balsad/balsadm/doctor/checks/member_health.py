@@ -16,7 +16,7 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import Health, quorum_of
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, address
+from balsad.balsadm.survey.readings.cluster import Facts, Server, address
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.table.blockers import url_test_command
 
@@ -39,7 +39,7 @@ def member_down(facts: Facts) -> Iterator[Finding]:
             yield Finding(id="member-down", about=member.name, remedy="", facts=fields)
 
 
-def _why_not_formed(member: MemberFacts, facts: Facts) -> dict[str, object]:
+def _why_not_formed(member: Server, facts: Facts) -> dict[str, object]:
     """Return the fields for a member of a cluster that may be new, where an empty data directory is no fault."""
     error = "" if member.diagnosis is None else member.diagnosis.log_line or member.diagnosis.state
     host = replace(member.host, data=DataState.PRESENT, lacks_log=False, reason=error)
@@ -52,7 +52,7 @@ def _why_not_formed(member: MemberFacts, facts: Facts) -> dict[str, object]:
     }
 
 
-def _why_down(member: MemberFacts) -> dict[str, object] | None:
+def _why_down(member: Server) -> dict[str, object] | None:
     """Return the fields of a member's `member-down`; None if it has no fault, or one with another ID."""
     if member.host.skips_entries:  # its API looks healthy, but it applies no writes
         return {"state": "skipping", "reason": ""}
@@ -67,7 +67,7 @@ def _why_down(member: MemberFacts) -> dict[str, object] | None:
     return {"reason": reason, "state": member.health.value, **host_fields(member), **_down_variant(member)}
 
 
-def _down_variant(member: MemberFacts) -> dict[str, str]:
+def _down_variant(member: Server) -> dict[str, str]:
     """Select a more specific text than that of the member's health, if there is one. The first match wins."""
     if member.crashes:
         return {"state": "crash-loop", "count": str(member.crashes)}
@@ -102,7 +102,7 @@ def _stopped_variant(host: HostEvidence) -> dict[str, str]:
     return {"variant": "running"} if host.is_running else {}
 
 
-def host_fields(member: MemberFacts) -> dict[str, object]:
+def host_fields(member: Server) -> dict[str, object]:
     """Return the field `evidence`, which adds a sentence about the host to a finding, if that shows a cause."""
     cause, host = _cause_on_host(member), member.host
     if cause is None:
@@ -110,7 +110,7 @@ def host_fields(member: MemberFacts) -> dict[str, object]:
     return {"evidence": {"host": host.host, "path": host.data_dir, "reason": host.reason, **cause}}
 
 
-def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
+def _cause_on_host(member: Server) -> dict[str, object] | None:
     """Select the text `evidence.ID`. Causes outside the data come first: they can make intact data look lost."""
     host = member.host
     if host.obstacle is not None:  # such as a full disk or a taken port
@@ -175,13 +175,13 @@ def member_hidden(facts: Facts) -> Iterator[Finding]:
         yield Finding(id="member-hidden", about=member.name, remedy=url_test_command(url), facts=fields)
 
 
-def _may_be_misadvertised(member: MemberFacts, reachable: Sequence[MemberFacts]) -> bool:
+def _may_be_misadvertised(member: Server, reachable: Sequence[Server]) -> bool:
     """Whether the member probably advertises a wrong client URL.
 
     The signs: nothing listens there, or its client and peer URLs name different hosts, unlike those of all `reachable`.
     """
 
-    def has_one_host(candidate: MemberFacts) -> bool:
+    def has_one_host(candidate: Server) -> bool:
         peer_hosts = {address(url).rpartition(":")[0] for url in candidate.peer_urls}
         return any(address(url).rpartition(":")[0] in peer_hosts for url in candidate.client_urls)
 

@@ -27,7 +27,7 @@ from balsad.balsadm.base.next_command import (
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.member_health import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.table.situation import RECOVER
 
 T = TypeVar("T")
@@ -170,7 +170,7 @@ def clock_differs(facts: Facts) -> Iterator[Finding]:
     if not timed:
         return
 
-    def disagreeing_count(candidate: MemberFacts) -> int:
+    def disagreeing_count(candidate: Server) -> int:
         return sum(_skew_s(candidate, member) >= _CLOCK_SKEW_S_MAX for member in timed)
 
     reference = min(timed, key=disagreeing_count)
@@ -181,7 +181,7 @@ def clock_differs(facts: Facts) -> Iterator[Finding]:
             yield Finding(id="clock-differs", about=member.name, remedy="timedatectl set-ntp true", facts=fields)
 
 
-def _skew_s(member: MemberFacts, other: MemberFacts) -> float:
+def _skew_s(member: Server, other: Server) -> float:
     """Return the least possible difference of two clocks. Each is a range, because `Date` has whole seconds."""
     assert member.clock is not None and other.clock is not None
     earliest, latest = member.clock

@@ -12,7 +12,7 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 
 _RECOVER_SPACE: Final = balsadm("recover space")
 _DAY_S: Final = 86400.0
@@ -57,7 +57,7 @@ def space_forecast(facts: Facts) -> Iterator[Finding]:
     yield Finding(id="space-forecast", about=member.name, severity=severity, remedy=_RECOVER_SPACE, facts=fields)
 
 
-def _days_until_full(facts: Facts, member: MemberFacts) -> float | None:
+def _days_until_full(facts: Facts, member: Server) -> float | None:
     """Extrapolate the sizes of a member's backups since its file last shrank. None without growth or enough data."""
     backups = [backup for backup in facts.backups or () if backup.member == member.name and backup.size]
     sizes = sorted((backup.taken, backup.size) for backup in backups)

@@ -28,7 +28,7 @@ from balsad.balsadm.base.next_command import (
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.readings.cluster import Facts, Server, address, is_loopback, urls_of
 from balsad.balsadm.survey.table.actions import MoveToAddress
 from balsad.balsadm.survey.table.blockers import url_test_command
 
@@ -125,8 +125,8 @@ def _schemes_in_local_flags(facts: Facts) -> Iterator[Finding]:
 
 
 def _minority_schemes(
-    facts: Facts, select_urls: Callable[[MemberFacts], Sequence[str]]
-) -> Iterator[tuple[MemberFacts, str, str]]:
+    facts: Facts, select_urls: Callable[[Server], Sequence[str]]
+) -> Iterator[tuple[Server, str, str]]:
     """Yield each member that lacks the most common scheme, with its first URL and the corrected one."""
     # In a tie, the scheme that is counted first wins, so the healthy members come first.
     by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
@@ -186,7 +186,7 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         yield Finding(id="peer-url", about=member.name, remedy=url_test_command(url), facts=fields)
 
 
-def _listed_at_loopback(facts: Facts, member: MemberFacts) -> Finding | None:
+def _listed_at_loopback(facts: Facts, member: Server) -> Finding | None:
     """Report a member whose peer URLs are all on the loopback address, where no other host can reach it.
 
     That is a warning if a peer is on another host, and a note if the member merely listens on another address.
@@ -208,7 +208,7 @@ def _listed_at_loopback(facts: Facts, member: MemberFacts) -> Finding | None:
     )
 
 
-def _client_url_on_peer_port(facts: Facts, member: MemberFacts) -> str | None:
+def _client_url_on_peer_port(facts: Facts, member: Server) -> str | None:
     """Find a client URL that is also the member's peer URL, if the client URL is the wrong one of the two.
 
     A response there proves nothing, because etcd before 3.6 also serves gRPC on its peer port.

@@ -17,7 +17,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.small_repairs.start_members import disabled_at_boot, enable_at_boot, start_members
 from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.actions import StartMembers
 from balsad.balsadm.survey.table.situation import Situation
 
@@ -71,7 +71,7 @@ def _await_started(context: Context, watches: Mapping[str, ProcessWatch]) -> set
     return serving
 
 
-def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
+def _start_has_failed(member: Server, watch: ProcessWatch) -> bool:
     liveness = watch.poll_or_unknown()
     if liveness is Liveness.UNKNOWN:  # the survey also finds an etcd that another program embeds
         return not member.host.is_running

@@ -22,7 +22,7 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 
 TIMEOUT_S: Final = 300.0
 
@@ -187,7 +187,7 @@ def known_member(status: MemberStatus) -> KnownMember:
     )
 
 
-def require_touched(intent: Intent, members: Sequence[MemberFacts]) -> None:
+def require_touched(intent: Intent, members: Sequence[Server]) -> None:
     """Raise Problem if a plan changes single members, but none of those that its finding is about."""
     is_for_whole_cluster = intent.is_new_cluster or not (intent.hosts or intent.removed or intent.joined)
     if members and not is_for_whole_cluster and not any(_touches(intent, member) for member in members):
@@ -195,7 +195,7 @@ def require_touched(intent: Intent, members: Sequence[MemberFacts]) -> None:
         raise Problem("plan-misses-fault", code=REFUSED, members=names).suggest(balsadm("doctor"))
 
 
-def _touches(intent: Intent, member: MemberFacts) -> bool:
+def _touches(intent: Intent, member: Server) -> bool:
     """A member that has not joined has no name yet, and one with wrong settings has other URLs than the list."""
     changed: list[MemberHost | KnownMember] = [*intent.hosts, *intent.joined]
     places = {(host.ssh, host.data_dir) for host in intent.hosts}

@@ -34,7 +34,7 @@ from balsad.balsadm.survey.member_files.sampled_writes import (
     read_surviving_puts,
 )
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.copies import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
@@ -117,7 +117,7 @@ class _Files(Current):
 class _ServingMember(Current):
     """A member that is asked through its API. Its files supply what the API lacks, or denies to this user."""
 
-    def __init__(self, search: CopySearch, member: MemberFacts) -> None:
+    def __init__(self, search: CopySearch, member: Server) -> None:
         self._cluster = cluster_of(search)
         self._endpoint = member.endpoint
         self._host = search.hosts.get(member.name)
@@ -192,7 +192,7 @@ def _read_current_data(
 # A file is *trusted* if no other user could have written it. One that was declined or merged is never chosen.
 
 
-def choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:
+def choose_source(search: CopySearch) -> Server | ReadCopy | None:
     """Choose a serving member that agrees with the others, if possible one whose host can be read; or else files."""
     facts = search.facts
     others = {second_cluster.name for second_cluster in facts.second_clusters}.union(facts.divergent)

@@ -16,20 +16,20 @@ from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.member_files.positions import read_positions
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
 
 
-def read_members(context: SearchContext, members: Sequence[MemberFacts]) -> list[ReadCopy]:
+def read_members(context: SearchContext, members: Sequence[Server]) -> list[ReadCopy]:
     """Read the files of these members, all at the same time."""
     results = on_all(members, lambda member: _read_member(context, member))
     return [read for read in results if read is not None]
 
 
-def _read_member(context: SearchContext, member: MemberFacts) -> ReadCopy | None:
+def _read_member(context: SearchContext, member: Server) -> ReadCopy | None:
     """Read one member's files. None if it has none, or was skipped."""
     host = context.installations[member.name].host
     with context.skipping(member.name):
@@ -52,7 +52,7 @@ def _read_member(context: SearchContext, member: MemberFacts) -> ReadCopy | None
     return None  # `skipping` has caught and recorded a failed read
 
 
-def competing_members(context: SearchContext) -> list[MemberFacts]:
+def competing_members(context: SearchContext) -> list[Server]:
     """List the unread members that may have the best data.
 
     These are the ones that run in another cluster and, without a quorum, all intact ones.

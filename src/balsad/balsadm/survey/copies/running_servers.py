@@ -13,7 +13,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_served_keys
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.errors import PermissionDeniedError, UserEmptyError
 
 
@@ -34,7 +34,7 @@ def read_server_keys(search: CopySearch, endpoint: str, host: MemberHost | None,
         return read_served_keys(host)
 
 
-def ask_position(cluster: ClusterClient, member: MemberFacts, voters: Sequence[MemberFacts]) -> DataPosition:
+def ask_position(cluster: ClusterClient, member: Server, voters: Sequence[Server]) -> DataPosition:
     """Read the term, index and revision of a serving member."""
     if not cluster.serving([member.endpoint]):  # after this read, it has applied all acknowledged writes
         raise Problem("no-answer", endpoints=member.endpoint)

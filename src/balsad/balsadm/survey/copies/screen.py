@@ -24,7 +24,7 @@ from balsad.balsadm.survey.member_files.histories import (
     Sampled,
     revisions_fit_indexes,
 )
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
 
@@ -98,7 +98,7 @@ def _is_ahead(position: DataPosition, later: DataPosition) -> bool:
     return has_reached_its_commit and position.term_at(position.commit) > later.term
 
 
-def have_peers_started_empty(screening: Screening, members: Sequence[MemberFacts]) -> bool:
+def have_peers_started_empty(screening: Screening, members: Sequence[Server]) -> bool:
     """Whether the copy's member has served, but the member list says that it has never started.
 
     The other members have then lost their data, and have formed a new cluster with the same IDs.

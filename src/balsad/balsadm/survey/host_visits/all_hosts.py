@@ -4,7 +4,7 @@
 of the members that do not serve, unless one of them is cut off from a cluster that has a quorum.
 
 A *visit* logs in to one host and examines the member's installation, process and files. Its findings are
-`MemberFacts.host`. A *thorough* depth is that of `doctor` and of repairs. Two kinds of members are visited twice:
+`Server.host`. A *thorough* depth is that of `doctor` and of repairs. Two kinds of members are visited twice:
 one whose name has led to the wrong host, and one that may have moved to another address.
 """
 
@@ -32,7 +32,7 @@ from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
+    Server,
 )
 
 
@@ -43,7 +43,7 @@ def visit_hosts(
     depth: Depth,
     new_addresses: Mapping[str, str],
     gone: Collection[str],
-) -> dict[str, MemberFacts]:
+) -> dict[str, Server]:
     """Visit the hosts that this depth needs. Returns their members by name, with what the hosts show.
 
     `new_addresses` is `--address`, by member name. `gone` are the members that the operator has declared lost.
@@ -66,7 +66,7 @@ def visit_hosts(
     data_check = DataCheck(output=sources.output, depth=depth, cluster_id=cluster_id, has_quorum=facts.has_quorum)
     examiner = HostExaminer(texts=sources.output.text, depth=depth, facts=facts, data_check=data_check)
 
-    def visit(member: MemberFacts) -> MemberFacts:
+    def visit(member: Server) -> Server:
         is_lost = member.name in gone and member.health is Health.DOWN
         # A host that was declared lost, and seems to be off, gets only a second to respond.
         with expecting_lost_host() if is_lost else nullcontext():
@@ -88,17 +88,17 @@ def visit_hosts(
 def _follow_settings(
     session: ClusterSession,
     examiner: HostExaminer,
-    members: Sequence[MemberFacts],
-    visits: Mapping[str, MemberFacts],
+    members: Sequence[Server],
+    visits: Mapping[str, Server],
     new_addresses: Mapping[str, str],
-) -> dict[str, MemberFacts]:
+) -> dict[str, Server]:
     """Look again for each member that was not found, at the addresses in the other members' `initial-cluster`.
 
     Returns the visits of those members, by name.
     """
     installations = [visit.installation for visit in visits.values() if visit.installation is not None]
 
-    def follow(member: MemberFacts) -> MemberFacts:
+    def follow(member: Server) -> Server:
         first = visits[member.name]
         addresses = addresses_in_settings(member, installations)
         if member.name in new_addresses:  # the operator's address is not replaced, but a better one is offered
@@ -118,7 +118,7 @@ def _follow_settings(
     return {member.name: visit for member, visit in zip(missing, on_all(missing, follow), strict=True)}
 
 
-def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, MemberFacts]) -> bool:
+def _has_led_to_clone(member: Server, visits: Mapping[str, Server]) -> bool:
     """Whether the member's listed name has led its visit to a clone: a server that runs on a copy of its data.
 
     A clone publishes its own name under the member's ID, and that name selects the clone's host in the cluster
@@ -136,11 +136,11 @@ def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, MemberFacts]) ->
 def _visit(
     session: ClusterSession,
     examiner: HostExaminer,
-    member: MemberFacts,
+    member: Server,
     new_addresses: Mapping[str, str],
     *,
     is_misnamed: bool = False,
-) -> MemberFacts:
+) -> Server:
     """Determine where a member's host is, examine it, and add the command that starts or restarts the member.
 
     With `is_misnamed`, the member is listed under a clone's name. Its host settings are then looked up under the name
@@ -168,7 +168,7 @@ def _visit(
     return replace(visit, start=start_of(visit.installation, settings, runs=runs))
 
 
-def _recorded_name(session: ClusterSession, member: MemberFacts) -> str:
+def _recorded_name(session: ClusterSession, member: Server) -> str:
     """Return the member's name or, if the list has none, the last one that was recorded for its peer URLs."""
     if member.has_name:
         return member.name

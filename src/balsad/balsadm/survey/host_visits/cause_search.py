@@ -18,7 +18,7 @@ from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.host_visits import listeners, obstacles
 from balsad.balsadm.survey.readings.cluster import (
-    MemberFacts,
+    Server,
 )
 from balsad.balsadm.survey.readings.host import (
     DataState,
@@ -36,7 +36,7 @@ class CauseSearch:
     """
 
     texts: Texts
-    member: MemberFacts
+    member: Server
     installation: Installation
     evidence: HostEvidence
     message_id: str

@@ -11,11 +11,11 @@ from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, Unread
+from balsad.balsadm.survey.readings.cluster import Facts, Server, Unread
 from balsad.balsadm.survey.readings.host import ForeignServer, HostAccess
 
 
-def with_visits(facts: Facts, visits: Mapping[str, MemberFacts]) -> Facts:
+def with_visits(facts: Facts, visits: Mapping[str, Server]) -> Facts:
     """Add the evidence of the hosts, and correct the verdicts that it contradicts."""
     # A zombie is never visited, and may have the name of the member that has replaced it.
     members = tuple(item if item.is_zombie else _corrected(visits.get(item.name, item)) for item in facts.members)
@@ -28,7 +28,7 @@ def with_visits(facts: Facts, visits: Mapping[str, MemberFacts]) -> Facts:
     return replace(facts, state=_corrected_state(facts, members), members=members, unread=tuple(unread))
 
 
-def _corrected(member: MemberFacts) -> MemberFacts:
+def _corrected(member: Server) -> Server:
     host = member.host
     is_seen_stopped = host.access is HostAccess.EXAMINED and not host.is_running
     if member.health is Health.UNREACHABLE and is_seen_stopped:
@@ -39,7 +39,7 @@ def _corrected(member: MemberFacts) -> MemberFacts:
     return member
 
 
-def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterState | None:
+def _corrected_state(facts: Facts, visited: Sequence[Server]) -> ClusterState | None:
     """Return the verdict on the cluster, given its members as they are after the visits."""
     if facts.state is None:
         return None

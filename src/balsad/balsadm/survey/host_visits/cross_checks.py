@@ -9,11 +9,11 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
 from balsad.balsadm.survey.inputs import SurveyInputs
 from balsad.balsadm.survey.readings.cluster import (
-    MemberFacts,
+    Server,
 )
 
 
-def with_skipped_entries(sources: SurveyInputs, member: MemberFacts) -> MemberFacts:
+def with_skipped_entries(sources: SurveyInputs, member: Server) -> Server:
     """Mark a serving member whose db file is ahead of its log.
 
     etcd starts a new log beside an old db file if its WAL was deleted. It then serves reads, and applies nothing.

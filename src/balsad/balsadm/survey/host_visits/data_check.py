@@ -33,7 +33,7 @@ from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.readings.cluster import (
-    MemberFacts,
+    Server,
 )
 from balsad.balsadm.survey.readings.host import (
     DataState,
@@ -59,9 +59,7 @@ class DataCheck:
     """The cluster that the files should belong to, as in `ServerId`."""
     has_quorum: bool
 
-    def check_stopped(
-        self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message_id: str
-    ) -> HostEvidence:
+    def check_stopped(self, evidence: HostEvidence, member: Server, host: MemberHost, message_id: str) -> HostEvidence:
         """Check a member without a process. `message_id` is the last error that it has logged."""
         if not host.pod:
             try:
@@ -84,7 +82,7 @@ class DataCheck:
             return evidence
         return self._with_logged_damage(evidence, message_id)
 
-    def check_running(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+    def check_running(self, evidence: HostEvidence, member: Server, host: MemberHost) -> HostEvidence:
         """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
         is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)  # its API already shows wrong data
         if member.health is Health.HUNG and not host.pod:
@@ -107,14 +105,14 @@ class DataCheck:
     def _with_unread_files(self, evidence: HostEvidence, data: DataState, problem: Problem) -> HostEvidence:
         return replace(evidence, data=data, unread_files=unknown_because(self.output.text, problem))
 
-    def _is_stuck_without_wal(self, evidence: HostEvidence, member: MemberFacts) -> bool:
+    def _is_stuck_without_wal(self, evidence: HostEvidence, member: Server) -> bool:
         """Whether a process without a WAL cannot get one. It tries to join, which needs a quorum and no old keys."""
         if not evidence.lacks_log or member.responds:
             return False
         has_old_keys = evidence.revision is not None and not evidence.has_empty_store
         return has_old_keys or not self.has_quorum
 
-    def _read_volume(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+    def _read_volume(self, evidence: HostEvidence, member: Server, host: MemberHost) -> HostEvidence:
         """Read a pod's files through a helper pod."""
         self.output.add_note("pods.reads-volume", pod=host.pod)
         if obstacle := obstacles.denied_in_pod(host):
@@ -137,7 +135,7 @@ class DataCheck:
             return replace(evidence, data=DataState.MISSING)
         return evidence
 
-    def _read_files(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+    def _read_files(self, evidence: HostEvidence, member: Server, host: MemberHost) -> HostEvidence:
         """Read the WAL and the db file, which takes seconds. A quick survey only tests that they exist."""
         if not self.depth.is_thorough:
             return replace(evidence, data=_presence(host))
@@ -150,7 +148,7 @@ class DataCheck:
             evidence = replace(evidence, stop_command=supervisor_of(host).stop_command())
         return evidence
 
-    def judge_files(self, evidence: HostEvidence, member: MemberFacts, position: DataPosition) -> HostEvidence:
+    def judge_files(self, evidence: HostEvidence, member: Server, position: DataPosition) -> HostEvidence:
         """Decide whose files these are, and then whether they are intact. Contacts no host."""
         owner_id, cluster_id = f"{position.member_id:x}", f"{position.cluster_id:x}"
         evidence = replace(

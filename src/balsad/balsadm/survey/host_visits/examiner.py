@@ -55,7 +55,7 @@ from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_memb
 from balsad.balsadm.survey.member_files.remote_db import DbInUse, applied_index, read_db
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
+    Server,
     urls_of,
 )
 from balsad.balsadm.survey.readings.host import (
@@ -75,7 +75,7 @@ class HostExaminer:
     """What the members' API has shown."""
     data_check: DataCheck
 
-    def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> MemberFacts:
+    def visit(self, member: Server, settings: Mapping[str, str], *, has_new_address: bool = False) -> Server:
         """Return the member with what its host shows. What could not be examined is part of that evidence."""
         installation = find_installation(member, settings, self.facts, has_new_address=has_new_address)
         member = replace(member, installation=installation)
@@ -95,7 +95,7 @@ class HostExaminer:
         all_serve = all(member.health.is_serving for member in facts.members)
         return facts.repair is None and (all_serve or not facts.has_quorum)
 
-    def _examine(self, member: MemberFacts, installation: Installation) -> MemberFacts:
+    def _examine(self, member: Server, installation: Installation) -> Server:
         if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
             member = replace(member, installation=installation)
@@ -112,7 +112,7 @@ class HostExaminer:
         with in_one_round([host], lambda _: readers):
             return self._examine_failing(member, installation)
 
-    def _examine_unconfirmed(self, member: MemberFacts, installation: Installation, problem: Problem) -> MemberFacts:
+    def _examine_unconfirmed(self, member: Server, installation: Installation, problem: Problem) -> Server:
         """Examine a host on which the member's installation was not found, or not confirmed."""
         host, diagnosis = installation.host, None
         if installation.server is not None and not member.health.is_serving:
@@ -133,7 +133,7 @@ class HostExaminer:
             evidence = replace(evidence, obstacle=obstacles.data_without_settings(member, host))
         return replace(member, host=evidence, diagnosis=diagnosis)
 
-    def _examine_serving(self, member: MemberFacts, installation: Installation) -> MemberFacts:
+    def _examine_serving(self, member: Server, installation: Installation) -> Server:
         """Look for the faults that balsadm's own requests do not show: for other clients, or at the next start."""
         host = installation.host
         member = replace(member, host=replace(_read_settings_and_mounts(installation), is_running=True))
@@ -158,7 +158,7 @@ class HostExaminer:
         except Problem as problem:
             return member.with_evidence(unread_files=unknown_because(self.texts, problem))
 
-    def _examine_failing(self, member: MemberFacts, installation: Installation) -> MemberFacts:
+    def _examine_failing(self, member: Server, installation: Installation) -> Server:
         """Read the member's settings and log and, unless they already explain the failure, its data."""
         host = installation.host
         if host.pod and self.depth is Depth.REPAIR:
@@ -188,7 +188,7 @@ class HostExaminer:
         return _with_log(member, evidence, diagnosis)
 
     def _find_cause(
-        self, member: MemberFacts, installation: Installation, basics: HostEvidence, message_id: str
+        self, member: Server, installation: Installation, basics: HostEvidence, message_id: str
     ) -> HostEvidence:
         """Check the data, and then look for an obstacle. Which obstacles matter depends on the state of the data."""
         if basics.is_running:
@@ -215,14 +215,14 @@ class HostExaminer:
         return with_named_settings(diagnosis, installation.next_start, self.texts)
 
 
-def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
+def _counts_as_serving(member: Server, installation: Installation) -> bool:
     """Whether the member is healthy, or seems to be behind a firewall and its host does not disprove that."""
     if member.health is Health.UNREACHABLE:
         return not is_known_to_be_stopped(installation)
     return member.health is Health.HEALTHY
 
 
-def _with_log(member: MemberFacts, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> MemberFacts:
+def _with_log(member: Server, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Server:
     """Build the result. Beside another cause, a logged error about the data is dropped: its repair would not help."""
     has_other_cause = evidence.obstacle is not None or evidence.misplaced_data is not None
     if has_other_cause and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
@@ -254,7 +254,7 @@ def _with_embedded_server(installation: Installation) -> Installation:
     return replace(installation, host=host, running=process, next_start=None)
 
 
-def _unmanaged(member: MemberFacts, installation: Installation) -> MemberFacts:
+def _unmanaged(member: Server, installation: Installation) -> Server:
     host, installer = installation.host, installation.installer
     evidence = HostEvidence(access=HostAccess.UNMANAGED, host=host.place, reason=installer.value)
     return replace(member, host=evidence, start=start_command(installer, host))

@@ -29,14 +29,14 @@ from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits import listeners
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
+    Server,
 )
 
 _THIS_MACHINE: Final = "127.0.0.1"
 
 
 def find_installation(
-    member: MemberFacts, settings: Mapping[str, str], facts: Facts, *, has_new_address: bool
+    member: Server, settings: Mapping[str, str], facts: Facts, *, has_new_address: bool
 ) -> Installation:
     """Look for the member on its host, and elsewhere if that host's address may have changed.
 
@@ -67,12 +67,12 @@ def find_installation(
     return installation
 
 
-def _has_moved(member: MemberFacts, installation: Installation) -> bool:
+def _has_moved(member: Server, installation: Installation) -> bool:
     """Whether the host lacks an address at which the member listens, or it and the settings have a new address."""
     return bool(listeners.addresses_if_moved(installation) or listeners.configured_address(member, installation))
 
 
-def addresses_in_settings(member: MemberFacts, installations: Iterable[Installation]) -> list[str]:
+def addresses_in_settings(member: Server, installations: Iterable[Installation]) -> list[str]:
     """List the hosts that `initial-cluster` in these installations has for the member, except the listed ones."""
     listed = set(map(hostname_of, member.peer_urls))
     addresses = []
@@ -84,7 +84,7 @@ def addresses_in_settings(member: MemberFacts, installations: Iterable[Installat
     return list(dict.fromkeys(addresses))
 
 
-def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Installation | None:
+def find_stopped_namesake(member: Server, unmatched: Installation) -> Installation | None:
     """Find a stopped server that is meant to be this member, on a host where no server has the member's peer URL.
 
     `unmatched` is the failed inspection of that host. A server is meant to be the member if its `initial-cluster` has
@@ -102,7 +102,7 @@ def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Insta
     return None
 
 
-def possible_new_hosts(member: MemberFacts, problem: Problem, facts: Facts) -> list[str]:
+def possible_new_hosts(member: Server, problem: Problem, facts: Facts) -> list[str]:
     """List the addresses at which to look for a member that was not found at its own."""
     if isinstance(problem, HostUnreachable):
         listed = {hostname_of(url) for other in facts.members for url in (*other.peer_urls, *other.client_urls)}

@@ -20,7 +20,7 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.network import assigned_addresses, resolve_name
 from balsad.balsadm.hosts.processes import count_clients, count_sockets
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import Obstacle
 
 _RESERVED_FILES: Final = 150
@@ -43,7 +43,7 @@ def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
     return tuple(address for address in assigned if _is_external(address))
 
 
-def configured_address(member: MemberFacts, installation: Installation) -> str | None:
+def configured_address(member: Server, installation: Installation) -> str | None:
     """Return the address to which both the host and the member's settings have moved, unlike the member list."""
     server, host = installation.server, installation.host
     if server is None or not server.peer_urls or not supervisor_of(host).runs_on_host(server):

@@ -22,7 +22,7 @@ from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.obstacles import nearby_data_dirs
 from balsad.balsadm.survey.logs.named_settings import describe_places
 from balsad.balsadm.survey.member_files.positions import read_positions
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import DataState, HostEvidence, MisplacedData
 
 _PACKAGE_DIRS: Final = ("/var/lib/etcd/default", "/var/lib/etcd/default.etcd")
@@ -30,7 +30,7 @@ _PACKAGE_DIRS: Final = ("/var/lib/etcd/default", "/var/lib/etcd/default.etcd")
 
 
 def find_misplaced_data(
-    check: DataCheck, member: MemberFacts, installation: Installation, evidence: HostEvidence
+    check: DataCheck, member: Server, installation: Installation, evidence: HostEvidence
 ) -> MisplacedData | None:
     """Look for the member's data in other directories, if its own data directory has no keys. Raises Problem."""
     host, server = installation.host, installation.next_start
@@ -65,7 +65,7 @@ def find_misplaced_data(
     return None
 
 
-def _has_own_data(check: DataCheck, member: MemberFacts, host: MemberHost) -> bool:
+def _has_own_data(check: DataCheck, member: Server, host: MemberHost) -> bool:
     """Whether the WAL has this member's ID, and nothing that was read shows damage."""
     # The server is a stand-in, which only passes the directory.
     if member_id_in_wal(machine_of(host), EtcdServer(name="", endpoints=(), data_dir=host.data_dir)) != member.id:

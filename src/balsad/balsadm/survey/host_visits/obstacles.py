@@ -41,7 +41,7 @@ from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.logs.named_settings import describe_places
 from balsad.balsadm.survey.member_files.member_list import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import Obstacle
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_of
@@ -230,7 +230,7 @@ def wal_dir_is_mount_point(host: MemberHost) -> Obstacle | None:
     return Obstacle(id="wal-mount-point", command=command, facts={"path": host.wal_dir.rstrip("/")})
 
 
-def data_without_settings(member: MemberFacts, host: MemberHost) -> Obstacle | None:
+def data_without_settings(member: Server, host: MemberHost) -> Obstacle | None:
     """Find the member's data in the usual directories of a host on which no server has its settings."""
     for path in usual_data_dirs(machine_of(host)):
         if _is_data_of(member, host, path):
@@ -240,7 +240,7 @@ def data_without_settings(member: MemberFacts, host: MemberHost) -> Obstacle | N
     return None
 
 
-def _is_data_of(member: MemberFacts, host: MemberHost, path: str) -> bool:
+def _is_data_of(member: Server, host: MemberHost, path: str) -> bool:
     """Whether a directory has the data of this member, and not that of another one on the same host."""
     owner_id = member_id_in_wal(machine_of(host), EtcdServer(name="", endpoints=(), data_dir=path))
     if not owner_id:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 
 
 def is_known_to_be_stopped(installation: Installation) -> bool:
@@ -24,7 +24,7 @@ def is_known_to_be_stopped(installation: Installation) -> bool:
     return not supervisor.state().running
 
 
-def has_live_process(member: MemberFacts, installation: Installation, diagnosis: MemberDiagnosis) -> bool:
+def has_live_process(member: Server, installation: Installation, diagnosis: MemberDiagnosis) -> bool:
     """Whether a member that does not serve has a process that will last. `diagnosis` is from its supervisor and log."""
     if _is_run_by_distribution(installation):
         return installation.running is not None

@@ -36,7 +36,7 @@ from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
 from balsad.balsadm.survey.links.nodes import Node, port_of, read_nodes, shares_network, tcp_urls
 from balsad.balsadm.survey.links.wanted import wanted_for_first_start, wanted_settings
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, Obstacle
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
@@ -112,7 +112,7 @@ def _corrections(
 def _with_reached_members(facts: Facts, nodes: Sequence[Node]) -> Facts:
     """Record for each member whether the host of another one can connect to its peer port."""
 
-    def is_reached(member: MemberFacts) -> bool:
+    def is_reached(member: Server) -> bool:
         ports = [port_of(url) for url in tcp_urls(member.peer_urls)]
         return any(node.view.connects.get(port) for node in nodes if node.name != member.name for port in ports)
 
@@ -127,12 +127,12 @@ def _is_unformed(facts: Facts) -> bool:
     return all(_is_empty(member) for member in facts.members if member.host.access is HostAccess.EXAMINED)
 
 
-def _is_empty(member: MemberFacts) -> bool:
+def _is_empty(member: Server) -> bool:
     host = member.host
     return host.data is DataState.MISSING or host.has_only_bootstrap_data or host.waits_without_data
 
 
-def _node(member: MemberFacts, facts: Facts, *, is_unformed: bool) -> Node:
+def _node(member: Server, facts: Facts, *, is_unformed: bool) -> Node:
     """Describe a member for the check. The node gets a host and a server only if its visit has found usable ones."""
     evidence = member.host
     has_no_keys = _is_empty(member) or evidence.has_empty_store or evidence.access is not HostAccess.EXAMINED
@@ -186,7 +186,7 @@ def _with_server(node: Node, host: MemberHost, server: EtcdServer, *, is_running
     return replace(node, host=host, server=server, stored=stored, is_running=is_running)
 
 
-def _is_server_of(other: MemberFacts, found: EtcdServer, node: Node) -> bool:
+def _is_server_of(other: Server, found: EtcdServer, node: Node) -> bool:
     """Whether a server on the node's host is another member, and not a copy of that member's settings."""
     if other.name == node.name or set(other.peer_urls).isdisjoint(found.peer_urls):
         return False
@@ -235,7 +235,7 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
     return list(nodes)
 
 
-def _without_duplicates(nodes: Sequence[Node], members: Sequence[MemberFacts]) -> list[Node]:
+def _without_duplicates(nodes: Sequence[Node], members: Sequence[Server]) -> list[Node]:
     """Leave each server to one node, and sort the nodes by name.
 
     A wrong name or URL may lead two visits to one server. It belongs to the member that was recognized there.
@@ -261,7 +261,7 @@ def _have_one_server(node: Node, other: Node) -> bool:
     return (node.server.name, node.server.data_dir) == (other.server.name, other.server.data_dir)
 
 
-def _unresolved_here(members: Sequence[MemberFacts], links: Sequence[BrokenLink]) -> list[BrokenLink]:
+def _unresolved_here(members: Sequence[Server], links: Sequence[BrokenLink]) -> list[BrokenLink]:
     """Report the members whose host name this machine cannot resolve, unless `links` already has a fault for them."""
     unresolved = []
     for member in members:
@@ -310,7 +310,7 @@ def _restart_advice(link: BrokenLink, node: Node, host: MemberHost, facts: Facts
     return supervisor.restart_command() if facts.has_quorum else chain(supervisor.stop_command(), start)
 
 
-def _member_of(facts: Facts, node: Node) -> MemberFacts | None:
+def _member_of(facts: Facts, node: Node) -> Server | None:
     """Find the node's member by its name, or else by a peer URL.
 
     The list of a cluster that has never formed comes from one member's settings, and may have other names.
@@ -326,7 +326,7 @@ def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[s
     """
     obstacle = Obstacle(id=link.cause.value, command=command, facts=link.facts, link=link)
 
-    def failing(names: Sequence[str]) -> list[MemberFacts]:
+    def failing(names: Sequence[str]) -> list[Server]:
         members = (_member_of(facts, nodes.get(name, Node(name=name))) for name in names)
         return [member for member in members if member is not None and _is_failing(member, link)]
 
@@ -346,7 +346,7 @@ def _with_link(facts: Facts, link: BrokenLink, command: Advice, nodes: Mapping[s
     return replace(facts, members=tuple(members))
 
 
-def _is_failing(member: MemberFacts, link: BrokenLink) -> bool:
+def _is_failing(member: Server, link: BrokenLink) -> bool:
     """Whether the member has a failure that this kind of link can explain."""
     if link.cause in _OF_CLIENT_URLS:  # it may serve, and only be reached here
         return not member.health.is_serving

@@ -22,7 +22,7 @@ from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.survey.readings.cluster import (
     Divergence,
     Facts,
-    MemberFacts,
+    Server,
     Unread,
 )
 from balsad.balsadm.survey.readings.host import (
@@ -55,7 +55,7 @@ def judge_gap(facts: Facts, name: str, revision: int) -> Facts:
     return replace(facts, second_clusters=(*facts.second_clusters, *map(as_second_cluster, ahead)))
 
 
-def as_second_cluster(member: MemberFacts) -> SecondCluster:
+def as_second_cluster(member: Server) -> SecondCluster:
     return SecondCluster(
         name=member.name,
         endpoint=member.endpoint,

@@ -23,7 +23,7 @@ from balsad.balsadm.cluster.server_reports import ServerReport
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
-    MemberFacts,
+    Server,
 )
 from balsad.balsadm.survey.readings.host import (
     EMPTY_REVISION,
@@ -89,7 +89,7 @@ def _as_second_cluster(report: ServerReport, facts: Facts) -> SecondCluster:
     )
 
 
-def _member_at_endpoint(report: ServerReport, facts: Facts) -> MemberFacts | None:
+def _member_at_endpoint(report: ServerReport, facts: Facts) -> Server | None:
     return next((member for member in facts.members if member.endpoint == report.endpoint), None)
 
 
@@ -99,7 +99,7 @@ def _shares_address(report: ServerReport, facts: Facts) -> bool:
     return _member_at_endpoint(report, facts) is not None or report.member_at(our_peer_urls) is not None
 
 
-def _identify_as(report: ServerReport, member: MemberFacts) -> Occupant:
+def _identify_as(report: ServerReport, member: Server) -> Occupant:
     """Compare the server's IDs with those of a member. The member must respond, or it has no `cluster_id`."""
     return identify(report.id, ServerId(int(member.cluster_id, 16), int(member.id, 16)))
 
@@ -108,7 +108,7 @@ def _is_other_cluster(report: ServerReport, facts: Facts) -> bool:
     return all(_identify_as(report, member) is Occupant.OTHER_CLUSTER for member in facts.members if member.is_alive)
 
 
-def _displaced_member(report: ServerReport, facts: Facts) -> MemberFacts | None:
+def _displaced_member(report: ServerReport, facts: Facts) -> Server | None:
     """Find the nameless member whose peer URL this server uses for another cluster."""
     if _is_other_cluster(report, facts):
         for member in facts.members:

@@ -38,7 +38,7 @@ from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, OpenRepair, Unread
+from balsad.balsadm.survey.readings.cluster import Facts, OpenRepair, Server, Unread
 from balsad.balsadm.survey.readings.rebuild import (
     RetiredBecause,
     RetiredServer,
@@ -118,7 +118,7 @@ def _unpromoted_learners(session: ClusterSession, facts: Facts) -> tuple[str, ..
     return tuple(names)
 
 
-def _known(member: MemberFacts) -> KnownMember:
+def _known(member: Server) -> KnownMember:
     return KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
 
 

@@ -1,9 +1,9 @@
 """What is known about a cluster, as immutable values: the input of the doctor's checks and of `situations.py`.
 
-`Facts` is the root, with one `MemberFacts` for each member. It is filled in stages, each of which returns a new copy:
+`Facts` is the root, with one `Server` for each member. It is filled in stages, each of which returns a new copy:
 
     api_facts.py    the members' statuses            always
-    host_visits/    `MemberFacts.host`               for failed members; in `doctor` and `recover`, for all
+    host_visits/    `Server.host`               for failed members; in `doctor` and `recover`, for all
     copies/         the other copies of the data     in `doctor` and `recover`
     doctor/         hashes, certificates, backups    if a selected check needs them
 
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MemberFacts:
+class Server:
     """All that a survey knows about one member: its entry in the list, its verdict, its status and its host."""
 
     name: str
@@ -285,7 +285,7 @@ class Facts:
     # ---- from the survey
     state: ClusterState | None = None
     """None if the members are not known."""
-    members: tuple[MemberFacts, ...] = ()
+    members: tuple[Server, ...] = ()
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
     second_clusters: tuple[SecondCluster, ...] = ()
@@ -380,15 +380,15 @@ class Facts:
         return [member.diagnosis for member in self.members if member.diagnosis is not None]
 
     @property
-    def responding(self) -> list[MemberFacts]:
+    def responding(self) -> list[Server]:
         return [member for member in self.members if member.responds]
 
     @property
-    def leader(self) -> MemberFacts | None:
+    def leader(self) -> Server | None:
         return next((member for member in self.members if member.role == "leader"), None)
 
     @property
-    def voters(self) -> list[MemberFacts]:
+    def voters(self) -> list[Server]:
         return [member for member in self.members if not member.is_learner]
 
     @property
@@ -484,7 +484,7 @@ class Facts:
         return [server for server in self.installed if server.name in names]
 
     @property
-    def unverified_members(self) -> list[MemberFacts]:
+    def unverified_members(self) -> list[Server]:
         """The members whose hash, host or files could not be read."""
         unverified = []
         for member in self.members:
@@ -520,7 +520,7 @@ class Facts:
         return any((unread.source, unread.about) == ("copies", "latest") for unread in self.unread)
 
     @property
-    def divergent_members(self) -> list[MemberFacts]:
+    def divergent_members(self) -> list[Server]:
         return [member for member in self.members if member.name in self.divergent]
 
     def etcdctl(self, *arguments: str, endpoints: Sequence[str] = ()) -> str:
@@ -534,13 +534,13 @@ class Facts:
         return {} if self.machine is None else self.machine.flags
 
 
-def members_of(statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
+def members_of(statuses: Sequence[MemberStatus]) -> tuple[Server, ...]:
     return tuple(map(_member, statuses))
 
 
-def _member(probed: MemberStatus) -> MemberFacts:
+def _member(probed: MemberStatus) -> Server:
     member, status = probed.member, probed.status
-    without_status = MemberFacts(
+    without_status = Server(
         name=probed.name,
         id=f"{max(0, member.ID):x}",
         client_urls=tuple(member.clientURLs),

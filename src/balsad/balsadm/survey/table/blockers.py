@@ -24,7 +24,7 @@ from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm, chain
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import place_of
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import DataState, Obstacle
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 from balsad.balsadm.survey.table.actions import (
@@ -72,7 +72,7 @@ def skipping_members(case: Case) -> Iterator[Situation]:
 
 def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
     """Yield one situation for each kind of obstacle, with the commands for all its hosts. `only` selects one kind."""
-    by_kind: dict[str, list[tuple[MemberFacts, Obstacle]]] = {}
+    by_kind: dict[str, list[tuple[Server, Obstacle]]] = {}
     for member in case.having(Condition.BLOCKED):
         obstacle = member.host.obstacle
         assert obstacle is not None  # that is what BLOCKED means
@@ -92,7 +92,7 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
             yield _for_link(case, situation, obstacle.link, ())
 
 
-def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Sequence[MemberFacts]) -> Situation:
+def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Sequence[Server]) -> Situation:
     """Adapt the advice for a broken URL to its cause and to the state of the cluster. `variant` selects the text."""
     if link.is_renewable:  # a new certificate corrects the fault
         renewal = RenewCertificates(case.facts.has_expired_ca)
@@ -124,7 +124,7 @@ def _for_link(case: Case, situation: Situation, link: BrokenLink, members: Seque
     return replace(situation, otherwise="" if situation.command == RECOVER else RECOVER).with_facts(variant="link")
 
 
-def on_each_host(commands: Iterable[tuple[MemberFacts, Advice]]) -> Advice:
+def on_each_host(commands: Iterable[tuple[Server, Advice]]) -> Advice:
     """Join commands into one line that begins with the command for this machine."""
     ordered = sorted(commands, key=lambda pair: pair[0].host.host != place_of(""))
     return chain(*dict.fromkeys(command for _, command in ordered), separator="; ")
@@ -166,7 +166,7 @@ def unusable_certificates(case: Case) -> Iterator[Situation]:
         )
 
 
-def _has_invalid_certificate(case: Case, unconnected: Sequence[MemberFacts]) -> bool:
+def _has_invalid_certificate(case: Case, unconnected: Sequence[Server]) -> bool:
     """Whether a certificate is outside its dates or lacks its host's address, or a member's log reports a bad one."""
     facts = case.facts
     if facts.has_expired_ca or facts.expired_certificates or facts.early_certificates:
@@ -210,7 +210,7 @@ def after_failed_start(situation: Situation, *, has_quorum: bool) -> Situation:
     return situation
 
 
-def data_repair_command(case: Case, member: MemberFacts) -> NextCommand:
+def data_repair_command(case: Case, member: Server) -> NextCommand:
     """Return the fallback for a member whose data may be damaged, although nothing has shown that."""
     if case.facts.has_quorum:
         return RecoverMember(member.name).line
@@ -235,7 +235,7 @@ def running_members(case: Case) -> Iterator[Situation]:
             yield _running_but_failing(case, member, condition)
 
 
-def _running_but_failing(case: Case, member: MemberFacts, condition: Condition) -> Situation:
+def _running_but_failing(case: Case, member: Server, condition: Condition) -> Situation:
     names = (member.name,)
     if condition is Condition.LAGGING:
         return Situation(SituationId.LAGGING, names, balsadm("top", "--once"))

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.table.actions import option
 from balsad.balsadm.survey.table.member_condition import Answers, Condition, condition_of
 
@@ -38,7 +38,7 @@ class Case:
         self.conditions = [(member, condition_of(member, facts, answers)) for member in facts.members]
         self.quorum = quorum_of(len(facts.voters))
 
-    def having(self, *conditions: Condition) -> list[MemberFacts]:
+    def having(self, *conditions: Condition) -> list[Server]:
         """List the members that are in one of these conditions."""
         return [member for member, condition in self.conditions if condition in conditions]
 
@@ -58,15 +58,15 @@ class Case:
         return self.can_serve or self.have_quorum(*INTACT, *NOT_EXAMINED, Condition.BLOCKED)
 
     @property
-    def lost(self) -> list[MemberFacts]:
+    def lost(self) -> list[Server]:
         """The members whose hosts are unreachable, or blank (without etcd). They may not be lost for good."""
         return self.having(Condition.ABSENT, Condition.BLANK)
 
 
-def names_of(members: Sequence[MemberFacts]) -> tuple[str, ...]:
+def names_of(members: Sequence[Server]) -> tuple[str, ...]:
     return tuple(member.name for member in members)
 
 
-def gone_flag(members: Sequence[MemberFacts]) -> tuple[str, ...]:
+def gone_flag(members: Sequence[Server]) -> tuple[str, ...]:
     """Return the arguments that declare the hosts of these members lost."""
     return option("gone", *names_of(members))

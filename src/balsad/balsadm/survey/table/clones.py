@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from balsad.balsadm.base.next_command import chain
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
 
@@ -31,7 +31,7 @@ def cloned_members(case: Case) -> Iterator[Situation]:
             yield Situation(SituationId.CLONE, (clone.name,), chain(*commands), otherwise=RECOVER, facts=facts)
 
 
-def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: MemberFacts | None) -> list[str]:
+def _commands_against_clone(clone: Server, original: Server, leader: Server | None) -> list[str]:
     """List what the operator must run, in order. The list is empty if nothing is left to do.
 
     A member's `start` command restarts it if it runs, and is empty if unknown. The first matching row applies:
@@ -53,7 +53,7 @@ def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: M
     return [leader.start, original.start] if leader.start else [original.start]
 
 
-def _is_renamed(original: MemberFacts, clone: MemberFacts) -> bool:
+def _is_renamed(original: Server, clone: Server) -> bool:
     """Whether the member list has the clone's name for its original."""
     if not original.has_name:  # both have the same name in the list, so the survey uses their IDs
         return True

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState
 from balsad.balsadm.survey.readings.links import Cause
@@ -85,7 +85,7 @@ def _member_of(facts: Facts, correction: Correction) -> str:
     return next((member.name for member in facts.members if urls.intersection(member.peer_urls)), correction.name)
 
 
-def _has_data(member: MemberFacts) -> bool:
+def _has_data(member: Server) -> bool:
     host = member.host
     is_intact = host.data in (DataState.PRESENT, DataState.UNKNOWN) and host.wrong_keys is None and not host.is_retired
     return member.health.is_serving or (is_intact and (host.position is None or host.position.has_log))

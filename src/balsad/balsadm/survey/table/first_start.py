@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.next_command import Advice, balsadm
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import Bootstrap
 from balsad.balsadm.survey.table.best_source import ask_for_file
 from balsad.balsadm.survey.table.blockers import on_each_host, url_test_command
@@ -46,7 +46,7 @@ def unformed(case: Case) -> Iterator[Situation]:
         yield restore.with_facts(empty_start=_start(members))
 
 
-def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
+def _wrong_settings(members: Sequence[Server]) -> Situation | None:
     """Find the first of the causes existing, error, differ and outdated; None if the settings show none."""
     stopped = [member for member in members if not member.host.is_running]
     # etcd reads the `initial-cluster*` settings only while it has no WAL.
@@ -71,7 +71,7 @@ def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
     return None
 
 
-def _missing_contact(members: Sequence[MemberFacts]) -> Situation:
+def _missing_contact(members: Sequence[Server]) -> Situation:
     """Choose among the causes unstarted, rejected and apart."""
     if stopped := [member for member in members if not member.host.is_running]:
         return _situation("unstarted", stopped, _start(stopped))
@@ -80,23 +80,23 @@ def _missing_contact(members: Sequence[MemberFacts]) -> Situation:
     return _situation("apart", members, url_test_command(members[-1].peer_urls[0]))
 
 
-def _settings(member: MemberFacts) -> Bootstrap:
+def _settings(member: Server) -> Bootstrap:
     """Return the member's `initial-cluster*` settings, the files that have them, and its start and stop commands."""
     assert member.host.bootstrap is not None  # `Facts.has_no_data` requires it
     return member.host.bootstrap
 
 
-def _places(members: Sequence[MemberFacts], name: str) -> str:
+def _places(members: Sequence[Server], name: str) -> str:
     """Say where these members store a setting."""
     return "; ".join(dict.fromkeys(filter(None, (_settings(member).places[name] for member in members))))
 
 
-def _start(members: Sequence[MemberFacts]) -> str:
+def _start(members: Sequence[Server]) -> str:
     """Return one command line that starts these members, each on its own host."""
     return str(on_each_host((member, _settings(member).start_command) for member in members))
 
 
-def _restart(changed: Sequence[MemberFacts], members: Sequence[MemberFacts]) -> str:
+def _restart(changed: Sequence[Server], members: Sequence[Server]) -> str:
     """Return one command line that starts all members. It first stops those of `changed` that run on old settings."""
     commands = []
     for member in members:
@@ -106,5 +106,5 @@ def _restart(changed: Sequence[MemberFacts], members: Sequence[MemberFacts]) -> 
     return str(on_each_host(commands))
 
 
-def _situation(cause: str, members: Sequence[MemberFacts], command: Advice, **facts: object) -> Situation:
+def _situation(cause: str, members: Sequence[Server], command: Advice, **facts: object) -> Situation:
     return Situation(SituationId.UNFORMED, names_of(members), command, facts={"variant": cause, **facts})

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import SecondCluster
 from balsad.balsadm.survey.table.case import INTACT, Case, names_of
@@ -119,7 +119,7 @@ def _relation_for_ranking(copy: DataCopy, second_cluster: SecondCluster) -> Rela
     return copy.relation
 
 
-def members_on_our_side(case: Case, others: Sequence[DataCopy]) -> list[MemberFacts]:
+def members_on_our_side(case: Case, others: Sequence[DataCopy]) -> list[Server]:
     """List the members that have the cluster's current data. `others` is the result of `competing_copies`."""
     facts = case.facts
     candidates = case.having(*INTACT)  # the members that run or can start with usable data; never a divergent one
@@ -143,7 +143,7 @@ def _has_minority_with_extra_writes(case: Case) -> bool:
     return 0 < len(ahead) < case.quorum
 
 
-def our_copy(facts: Facts, our_members: Sequence[MemberFacts]) -> DataCopy:
+def our_copy(facts: Facts, our_members: Sequence[Server]) -> DataCopy:
     """Choose the member that stands for the current data: if possible, the one with which the copies were compared.
 
     `our_members` must not be empty.

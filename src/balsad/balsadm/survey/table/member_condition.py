@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 
@@ -95,7 +95,7 @@ _BY_HEALTH: Final = {
 }
 
 
-def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
+def condition_of(member: Server, facts: Facts, answers: Answers) -> Condition:
     """Classify a member. The first test that applies decides, so causes come before their symptoms."""
     if member.is_zombie:
         return Condition.ZOMBIE
@@ -120,7 +120,7 @@ def _blocks(link: BrokenLink, condition: Condition, facts: Facts, answers: Answe
     return not answers.source and (condition is Condition.UNSTARTED or not has_copy)
 
 
-def _condition_apart_from_links(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
+def _condition_apart_from_links(member: Server, facts: Facts, answers: Answers) -> Condition:
     host, health = member.host, member.health
     if health is Health.UNSTARTED and not facts.has_quorum:
         return Condition.UNSTARTED  # whatever else keeps it from joining
@@ -141,7 +141,7 @@ def _condition_apart_from_links(member: MemberFacts, facts: Facts, answers: Answ
     return _BY_HEALTH.get(health) or _condition_on_host(member)
 
 
-def _runs_with_wrong_data(member: MemberFacts, facts: Facts) -> bool:
+def _runs_with_wrong_data(member: Server, facts: Facts) -> bool:
     """Whether the member is corrupt, or runs on the data of another member or cluster."""
     if member.health is Health.UNSTARTED:
         return False  # it cannot be replaced by its name, so it has a rule of its own
@@ -152,7 +152,7 @@ def _runs_with_wrong_data(member: MemberFacts, facts: Facts) -> bool:
     return member.host.is_running and member.host.data is DataState.OUTDATED
 
 
-def has_new_address(member: MemberFacts, answers: Answers) -> bool:
+def has_new_address(member: Server, answers: Answers) -> bool:
     """Whether the operator has given another address for the member's host, and the member was found there."""
     new_host = answers.new_host_of(member.name)
     if new_host is None or member.host.access is not HostAccess.EXAMINED:
@@ -160,7 +160,7 @@ def has_new_address(member: MemberFacts, answers: Answers) -> bool:
     return all(urlsplit(url).hostname != new_host for url in member.peer_urls)
 
 
-def _condition_on_host(member: MemberFacts) -> Condition:
+def _condition_on_host(member: Server) -> Condition:
     """Classify a member that does not respond by what its host shows."""
     access = member.host.access
     if access is HostAccess.EXAMINED:
@@ -177,7 +177,7 @@ def _condition_on_host(member: MemberFacts) -> Condition:
     return Condition.BLANK if access is HostAccess.BLANK else Condition.UNEXAMINED
 
 
-def _condition_on_examined_host(member: MemberFacts) -> Condition:
+def _condition_on_examined_host(member: Server) -> Condition:
     host = member.host
     is_data_unknown = host.data is DataState.UNKNOWN
     if host.is_pod and is_data_unknown:  # its volume was not read

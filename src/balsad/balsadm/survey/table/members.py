@@ -20,7 +20,7 @@ from typing import Final
 from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.zombies import can_remove_zombies
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.host import RejectedClients
 from balsad.balsadm.survey.table.actions import (
     AddOnHost,
@@ -96,7 +96,7 @@ def without_data(case: Case) -> Iterator[Situation]:
             yield repaired_by(RecoverMember(member.name), SituationId.WITHOUT_DATA, member.name)
 
 
-def _rebuild_without(case: Case, wrong: MemberFacts) -> Reset:
+def _rebuild_without(case: Case, wrong: Server) -> Reset:
     """Return a rebuild from the data of the other members."""
     serving = case.having(Condition.SERVING)
     if wrong.host.is_running and serving:  # its log is as long as theirs, so the source must be named
@@ -214,7 +214,7 @@ def rejected_clients(case: Case) -> Iterator[Situation]:
     # A member whose release rejects all logins needs a restart. Other causes were found on the hosts.
     if names := tuple(member.name for member in case.having(Condition.SERVING) if member.rejects_tokens):
         yield Situation(SituationId.CLIENTS_REJECTED, names, balsadm("restart", *names), facts={"variant": "tokens"})
-    by_cause: dict[str, list[tuple[MemberFacts, RejectedClients]]] = {}
+    by_cause: dict[str, list[tuple[Server, RejectedClients]]] = {}
     for member in case.having(Condition.SERVING):
         if (rejected := member.host.rejected_clients) is not None:
             by_cause.setdefault(rejected.cause, []).append((member, rejected))

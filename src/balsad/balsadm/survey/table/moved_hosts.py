@@ -11,7 +11,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.next_command import NextCommand
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.table.actions import (
     MoveToAddress,
     RecoverQuorum,
@@ -65,18 +65,18 @@ def with_implied_addresses(facts: Facts, answers: Answers) -> Answers:
     return replace(answers, addresses={**implied, **answers.addresses})
 
 
-def address_command(case: Case, members: Sequence[MemberFacts]) -> NextCommand:
+def address_command(case: Case, members: Sequence[Server]) -> NextCommand:
     """Return `recover --address` for these members, with each address that is known."""
     entries = [f"{member.name}={_proposed_address(case, member)}" for member in members]
     return recover_with("--address", ",".join(entries))
 
 
-def _ask_for_addresses(case: Case, members: Sequence[MemberFacts]) -> Situation:
+def _ask_for_addresses(case: Case, members: Sequence[Server]) -> Situation:
     command = address_command(case, members)
     return Situation(SituationId.ADDRESS_CHANGED, names_of(members), command, question=Question.ADDRESS)
 
 
-def _proposed_address(case: Case, member: MemberFacts) -> str:
+def _proposed_address(case: Case, member: Server) -> str:
     """Return the operator's answer unless it has just failed, else what the hosts show, else a placeholder."""
     host = member.host
     if has_new_address(member, case.answers):

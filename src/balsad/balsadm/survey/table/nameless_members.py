@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.table.actions import (
     RecoverMember,
@@ -48,7 +48,7 @@ def unstarted(case: Case) -> Iterator[Situation]:
         yield _nameless_member(member, [other for other in case.facts.members if other is not member])
 
 
-def _nameless_member(member: MemberFacts, others: Sequence[MemberFacts]) -> Situation:
+def _nameless_member(member: Server, others: Sequence[Server]) -> Situation:
     """Judge by what is on the member's host, because a missing name does not prove that it has never started.
 
     If the other members have restarted without data, their list has no name for the one that kept its data. Some

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.actions import (
@@ -58,7 +58,7 @@ def _find_copy(facts: Facts, name: str) -> DataCopy | None:
     return facts.copy_named(name)
 
 
-def member_copy(facts: Facts, member: MemberFacts) -> DataCopy:
+def member_copy(facts: Facts, member: Server) -> DataCopy:
     """Return a member's data as a copy: as the survey has compared it, or else as the member or its host reports it."""
     compared = facts.copy_named(member.name)
     if compared is not None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.table.actions import RecoveryAction, ReloadUnits
 from balsad.balsadm.survey.table.situation import Question, Situation
 
 
-def members_at_fault(facts: Facts, situation: Situation) -> list[MemberFacts]:
+def members_at_fault(facts: Facts, situation: Situation) -> list[Server]:
     """List the members of which the plan must change one; none if the situation is also about anything else."""
     if situation.question is Question.HISTORY:  # it names both sides, and the repair changes the one that is given up
         return []

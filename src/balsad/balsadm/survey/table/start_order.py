@@ -14,12 +14,12 @@ is a leader, fewer than a quorum of the voters that may be behind are allowed to
 
 from __future__ import annotations
 
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.case import INTACT, RUNNING, STARTABLE, Case
 from balsad.balsadm.survey.table.member_condition import Condition
 
 
-def first_to_start(case: Case) -> list[MemberFacts]:
+def first_to_start(case: Case) -> list[Server]:
     startable = case.having(*STARTABLE)
     with_data = case.having(*INTACT, Condition.BLOCKED)  # one that cannot start yet may have the longest log
     last_indexes = [member.last_index for member in with_data if member.last_index is not None]
@@ -29,7 +29,7 @@ def first_to_start(case: Case) -> list[MemberFacts]:
     return [member for member in startable if member not in held_back]
 
 
-def _voters_to_hold_back(case: Case, highest_index: int) -> list[MemberFacts]:
+def _voters_to_hold_back(case: Case, highest_index: int) -> list[Server]:
     running = case.having(*RUNNING)
     voters = [member for member in [*running, *case.having(*STARTABLE)] if not member.is_learner]
     longest, shorter, unreadable = [], [], []

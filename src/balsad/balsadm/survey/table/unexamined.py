@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import (
     Operate,
@@ -120,7 +120,7 @@ def unexamined_minority(case: Case) -> Iterator[Situation]:
         yield _not_examined(case, [member])
 
 
-def ask_for_access_first(member: MemberFacts, removal: Operate) -> Situation:
+def ask_for_access_first(member: Server, removal: Operate) -> Situation:
     """Build the situation for a member that was added but has no name yet, and whose host refuses access.
 
     It may run there, or have data. So the advice is to test the access, and its `removal` is only the alternative.
@@ -129,7 +129,7 @@ def ask_for_access_first(member: MemberFacts, removal: Operate) -> Situation:
     return Situation(SituationId.NO_ACCESS, (member.name,), member.host.command, removal.line, facts=facts)
 
 
-def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
+def _not_examined(case: Case, members: Sequence[Server]) -> Situation:
     """Choose the advice by the reason why the first member's host was not examined.
 
         a pod, or a crash loop          read its log
@@ -160,7 +160,7 @@ def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
     return _without_access(case, members)
 
 
-def _without_access(case: Case, members: Sequence[MemberFacts]) -> Situation:
+def _without_access(case: Case, members: Sequence[Server]) -> Situation:
     """Advise the command that tests the access.
 
     The alternative is `--gone`, which declares hosts lost for good. It is offered only if none is known to exist.

@@ -11,7 +11,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.checks import STATUS_CHECKS, diagnose
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import replica_findings, with_all_replicas
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from tests.kit.balsadm.surveys import survey
 
 MEMBERS = tuple(KnownMember(name=f"etcd-{at}", peer_urls=(f"http://etcd-{at}.etcd:2380",)) for at in range(3))
@@ -50,7 +50,7 @@ def test_a_new_cluster_includes_every_replica(statefulset):
 
 def test_a_scale_down_explains_the_outage(statefulset):
     statefulset.resource["spec"]["replicas"] = 0
-    members = tuple(MemberFacts(name=member.name, id=member.name) for member in MEMBERS)
+    members = tuple(Server(name=member.name, id=member.name) for member in MEMBERS)
     findings = tuple(replica_findings(statefulset, MEMBERS))
 
     (finding,) = diagnose(Facts(now=0, state=ClusterState.UNKNOWN, members=members, replica_findings=findings))
