@@ -181,7 +181,7 @@ def render(rows: Iterable[Row]) -> Documents:
             result = Comparison(line.label, run.results(line), figure).result(COMPILED)
             median, ratios = result["ratio"], result["ratios"]
             cell = with_range(median, ratios, ("{:.2f}" if median < 2 else "{:.1f}").format, "x")
-            documents.set_headline("headlines", headline, [cell], median, ratios)
+            documents.set_headline("headlines", headline, [cell], median)
     return documents
 
 

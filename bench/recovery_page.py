@@ -76,7 +76,8 @@ def render(results: Iterable[Row]) -> Documents:
         for (row, figure), headline in RECOVERY_HEADLINES.items():
             if (row, gib, build) == (name, RECOVERY_HEADLINE_GIB, COMPILED):
                 cells = [_seconds(runs, side, figure) for side in ("ours", "by_hand")]
-                documents.set_headline("repairs", headline, cells, *_ratios(runs, figure))
+                median, _ = _ratios(runs, figure)
+                documents.set_headline("repairs", headline, cells, median)
     return documents
 
 

@@ -41,13 +41,13 @@ def with_range(median: float, samples: Sequence[float], text: Callable[[float], 
     return text(median) + unit + ("" if low == high else f" ({low}–{high})")
 
 
-def is_tie(median: float, ratios: Sequence[float]) -> bool:
-    """Whether the median is within the noise, or the range includes 1, as they are printed."""
-    return _NOISE_MIN <= round(median, 2) <= _NOISE_MAX or round(min(ratios), 2) <= 1 <= round(max(ratios), 2)
+def is_tie(median: float) -> bool:
+    """Whether the median is within the noise, as it is printed. One lucky run of the slower side makes no tie."""
+    return _NOISE_MIN <= round(median, 2) <= _NOISE_MAX
 
 
 def format_ratio(median: float, ratios: Sequence[float]) -> str:
-    return with_range(median, ratios, "{:.2f}".format, "x") + (", tie" if is_tie(median, ratios) else "")
+    return with_range(median, ratios, "{:.2f}".format, "x") + (", tie" if is_tie(median) else "")
 
 
 class Documents:
@@ -80,12 +80,10 @@ class Documents:
         version = str(conditions["version"])
         self.set_row("sources", [table, runs, version, conditions["interpreter"]])
 
-    def set_headline(
-        self, table: str, headline: Headline, cells: Sequence[str], median: float, ratios: Sequence[float]
-    ) -> None:
-        """Set a row of both READMEs. The ratios determine its last cell, which names the winner."""
+    def set_headline(self, table: str, headline: Headline, cells: Sequence[str], median: float) -> None:
+        """Set a row of both READMEs. The median ratio determines its last cell, which names the winner."""
         winner = headline.winner_below_1 if median < 1 else headline.winner_above_1
-        if is_tie(median, ratios):
+        if is_tie(median):
             winner = _TIE
         for path, label, name in zip(READMES, headline.label, winner, strict=True):
             self.set_row(table, [label, *cells, name], path)

@@ -60,10 +60,10 @@ def test_a_partial_run_replaces_only_its_table_and_its_source() -> None:
     ("highest", "row", "headline"),
     [
         (90, "| 50 (40–90) | 100 | 0.50x (0.40–0.90) |", "| 0.50x (0.40–0.90) | balsad |"),
-        (100, "| 50 (40–100) | 100 | 0.50x (0.40–1.00), tie |", "| 0.50x (0.40–1.00) | tie |"),
+        (100, "| 50 (40–100) | 100 | 0.50x (0.40–1.00) |", "| 0.50x (0.40–1.00) | balsad |"),
     ],
 )
-def test_a_ratio_is_a_tie_if_its_range_includes_1(highest: float, row: str, headline: str) -> None:
+def test_one_slow_run_makes_no_tie_of_a_factor_of_two(highest: float, row: str, headline: str) -> None:
     documents = page.render([result(published.KUBERNETES.cell, highest, 40, 50)])
 
     assert row in documents.part("kubernetes")

@@ -22,13 +22,13 @@ def result(row: str, gib: float = 0.6, commit: str = "abc", seconds: float = 77)
 def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     documents = recovery_page.render(result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS)
 
-    times = "| 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
+    times = "| 66.0 (88.0) | 0.75x (0.50–1.50) | 90.0 (80.0) |"
     line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9, 3.7.5 |"
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
     assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 4
-    for path, tie in zip(READMES, ("tie", "持平"), strict=True):
-        assert documents.part("repairs", path).count(f"| 66.0 (44.0–132.0) | 88.0 | {tie} |") == 4
-        assert documents.part("repairs", path).count(f"| 6.0 (4.0–12.0) | 8.0 | {tie} |") == 1
+    for path in READMES:
+        assert documents.part("repairs", path).count(f"| 66.0 (44.0–132.0) | 88.0 | balsadm |") == 4
+        assert documents.part("repairs", path).count(f"| 6.0 (4.0–12.0) | 8.0 | balsadm |") == 1
         assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")
 
 
