@@ -27,8 +27,8 @@ def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
     assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 4
     for path in READMES:
-        assert documents.part("repairs", path).count(f"| 66.0 (44.0–132.0) | 88.0 | balsadm |") == 4
-        assert documents.part("repairs", path).count(f"| 6.0 (4.0–12.0) | 8.0 | balsadm |") == 1
+        assert documents.part("repairs", path).count("| 66.0 (44.0–132.0) | 88.0 | balsadm |") == 4
+        assert documents.part("repairs", path).count("| 6.0 (4.0–12.0) | 8.0 | balsadm |") == 1
         assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")
 
 
