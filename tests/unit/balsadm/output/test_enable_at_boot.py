@@ -15,6 +15,7 @@ def test_a_member_that_has_exited_is_not_enabled(monkeypatch):
     installations = {name: Mock(host=MemberHost(name=name)) for name in names}
     monkeypatch.setattr(start, "TIMING", SimpleNamespace(wait_s=60, poll_s=0, quiet_s=0, settle_s=0))
     monkeypatch.setattr(start, "start_members", Mock())
+    monkeypatch.setattr(start, "find_interrupted", lambda _: None)
     monkeypatch.setattr(start, "take_survey", lambda *_: Mock(facts=facts))
     monkeypatch.setattr(start, "ProcessWatch", lambda _: Mock(poll_or_unknown=lambda: Liveness.EXITED))
     supervisors = {name: Mock(enable_command=lambda: "systemctl enable etcd") for name in names}

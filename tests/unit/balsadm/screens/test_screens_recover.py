@@ -141,6 +141,13 @@ def test_only_a_member_that_balsadm_has_not_removed_is_offered_back(screen):
     Run(screen("balsadm recover")).conclude(facts, has_changed=False).check()
 
 
+def test_a_returned_host_has_writes_that_the_rebuild_has_left_out(screen):
+    data = scenes.shop()
+    copy = replace(former("m4", data.ours, data.theirs), comparison=None, is_settled=True, is_beyond_rebuild=True)
+    facts = replace(HEALTHY, copies=(replace(copy, relation=Relation.UNKNOWN, is_running=False),))
+    Run(screen("balsadm recover")).conclude(facts, has_changed=False).check()
+
+
 def test_missing_wal(screen):
     shown, command = screen("balsadm recover data --yes -v"), "balsadm recover data --yes --accept-loss"
     shown.output.retry_command = decode_command("balsadm recover data")

@@ -179,6 +179,8 @@ class RecoverReport:
         is_never_written = all(member.revision == 1 for member in facts.responding)  # etcd begins at revision 1
         if is_never_written and not has_v2_keys:
             lines.append(Note("recover.never-written", {}))
+        beyond = (copy for copy in facts.copies if copy.is_beyond_rebuild)
+        lines += (Note("recover.unlisted-has-writes", {"name": copy.name}) for copy in beyond)
 
         steps = [*found.next_steps, *redundancy_steps(facts)]
         # Offer to rejoin each server that is set up for this cluster but is no member, unless it was retired.

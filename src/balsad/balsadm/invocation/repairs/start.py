@@ -14,12 +14,14 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.health import Examination
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.host_lock import find_interrupted
 from balsad.balsadm.operations.small_repairs.start_members import disabled_at_boot, enable_at_boot, start_members
 from balsad.balsadm.survey.cluster_survey import take_survey
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.table.actions import StartMembers
 from balsad.balsadm.survey.table.situation import Situation
+from balsad.balsadm.texts import Note
 
 
 def hung_members(report: Examination, situation: Situation) -> list[str]:
@@ -38,6 +40,9 @@ def start_stopped(context: Context, report: Examination, situation: Situation) -
     plan = [context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
     disabled = disabled_at_boot(hosts)
     plan += [context.text("step.enable-unit", member=host.name, host=host.place) for host in disabled]
+    if interrupted := find_interrupted(hosts):  # on another machine; the survey reports one that is running
+        fields = {"who": interrupted[0], "since": interrupted[1], "members": ", ".join(situation.members)}
+        context.output.add_cost(Note("recover.starts-after-interruption", fields))
     context.confirm(plan)
     start_members(context.session, hosts, hung)
     started = _await_started(context, {host.name: ProcessWatch(host) for host in hosts})

@@ -21,7 +21,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.repair_lock import MISSING, LockStore
+from balsad.balsadm.hosts.repair_lock import MISSING, LockState, LockStore
 from balsad.balsadm.hosts.transport.machine import on_all
 
 _NO_HOLDER: Final = "-"
@@ -52,7 +52,7 @@ class Owner:
 
     @property
     def origin(self) -> str:
-        return f"@{socket.gethostname()} {time_of(self.stamp):%Y-%m-%d %H:%M:%S} UTC"
+        return f"@{socket.gethostname()} {_format_time(self.stamp)}"
 
     @property
     def mark(self) -> str:
@@ -153,9 +153,38 @@ class HostLock:
         return supervisor_of(self.host).lock()
 
     def _refusal(self, holder: str) -> LockedError:
-        who, _, since = holder.partition(" #")[0].partition(" ")
+        who, since = _parse_holder(holder)
         command = self._store.removal_command()
         return LockedError("host-taken", member=self.host.name, who=who, since=since, command=command)
+
+
+def find_interrupted(hosts: Sequence[MemberHost]) -> tuple[str, str] | None:
+    """Return who has left a lock on these hosts, and when, unless that operation has moved data aside there.
+
+    Raises Problem.
+    """
+
+    def inspect(host: MemberHost) -> tuple[LockState, list[str]]:
+        store = supervisor_of(host).lock()
+        return (state := store.read()), store.repairs() if state.text else []
+
+    found = on_all(hosts, inspect)
+    stamps = [stamp for _, repairs in found for stamp in repairs if re.fullmatch(STAMP, stamp)]
+    for state, _ in found:
+        who, since = _parse_holder(state.text)
+        if state.text and since not in map(_format_time, stamps):
+            return who, since
+    return None
+
+
+def _parse_holder(text: str) -> tuple[str, str]:
+    """Return USER@HOST and the time in a lock's text."""
+    who, _, since = text.partition(" #")[0].partition(" ")
+    return who, since
+
+
+def _format_time(stamp: str) -> str:
+    return f"{time_of(stamp):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def is_overtaken(locks: Sequence[HostLock]) -> bool:

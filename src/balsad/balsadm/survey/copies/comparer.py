@@ -92,7 +92,10 @@ class Comparer:
         """
         search, data = self.search, self.current.data
         if is_settled(read.copy, data) or was_stated_by_rebuild(search, read, screening, data.choices):
-            return replace(read.copy, relation=Relation.UNKNOWN, is_settled=True)
+            source, copy = data.choices.source_revision, read.copy
+            is_beyond = copy.kind is CopyKind.UNLISTED and source is not None and copy.revision > source
+            is_beyond = is_beyond and copy.mark not in data.choices.marks
+            return replace(copy, relation=Relation.UNKNOWN, is_settled=True, is_beyond_rebuild=is_beyond)
         search.sources.output.status("copy.compares", name=read.copy.name)
         for later in related:
             with suppress(Problem, OSError):  # it is then compared itself

@@ -130,6 +130,8 @@ class DataCopy(_Content):
     """The name of the later copy."""
     is_settled: bool = False
     """Whether other data was chosen, or it is too old to matter. It then blocks nothing."""
+    is_beyond_rebuild: bool = False
+    """Whether it is a former member, settled by a rebuild whose source had an earlier revision."""
     is_marked: bool = False
     """Whether the operator has merged or declined this very copy."""
     is_leftover: bool = False
