@@ -240,11 +240,9 @@ def loopback_clients(operator):
     units = {host.name: host.run(f"cat {UNIT}") for host in operator.cluster.members}
     flag = re.compile(r"(--listen-client-urls[= ])\S+")
     restart_all(operator, {name: flag.sub(r"\1https://127.0.0.1:2379", unit) for name, unit in units.items()})
-    output = recover(operator, code=3)
-    assert causes(output) == ["client-url-unserved"] * 3
-    assert output["findings"][0]["facts"]["state"] == "unknown"
-    restart_all(operator, units)
-    recover(operator)
+    (step,) = recover(operator)["result"]["steps"]
+    assert step["action"]["settings"] == {name: ["listen-client-urls"] for name in units}
+    assert {host.name: host.run(f"cat {UNIT}") for host in operator.cluster.members} == units
 
 
 def restart_all(operator, units):
