@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo test quick screens lint lint-types lint-style etcds bench compiled soak dist dist-test proto reference docs clean
+.PHONY: help run demo test quick screens recordings lint lint-types lint-style etcds bench compiled soak dist dist-test proto reference docs clean
 
 help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
@@ -63,7 +63,11 @@ quick: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal tests/unit $(ARGS)
 
 screens: $(VENV)/.ready
-	$(BIN)/python -m pytest tests/unit/balsadm/screens --snapshot-update
+	$(BIN)/python -m pytest tests/unit/balsadm/screens tests/*/balsadm/outages --snapshot-update
+
+recordings: $(VENV)/.ready
+	$(BIN)/python -m tests.kit.recordings $(ARGS)
+	$(BIN)/python -m pytest tests/*/balsadm/outages --snapshot-update
 
 etcds: $(VENV)/.ready
 	$(BIN)/python -m tests.kit.judges $(ARGS)

@@ -28,6 +28,7 @@ MAKE_TEST_PATHS = (
     "tests/integration/balsadm/operations/engine",
     "tests/integration/balsadm/operations/membership",
     "tests/integration/balsadm/operations/upgrade",
+    "tests/integration/balsadm/outages",
     "tests/integration/balsadm/output",
     "tests/integration/etcd3",
     "tests/integration/server/api/test_api_v3_kv.py",
