@@ -13,8 +13,10 @@ import pytest
 
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin, record_restore
-from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.catalog.segment_store import Candidate
+from balsad.balsadm.backup.catalog.store import load_catalog, open_for_writing
 from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.coordination import live_history
 from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
@@ -22,7 +24,7 @@ from balsad.balsadm.base.problem import CloneRefused
 from balsad.balsadm.cluster.served_record import record_served
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
-from tests.kit.balsadm.following import QUICK, Archiving
+from tests.kit.balsadm.following import QUICK, Archiving, keys_of
 from tests.kit.processes.servers import balsad, fetch, start
 
 pytestmark = pytest.mark.long
@@ -164,6 +166,37 @@ def test_a_copy_with_the_same_cluster_id_does_not_take_over(scene, tmp_path, cop
     wait_for_refusal(scene.running(clone.client_url, "copy"))
 
     assert (scene.labels(), active.events_of(events.Replaced), active.resolve().revision) == (["1"], [], 1)
+
+
+def test_a_full_backup_of_a_copy_does_not_extend_the_timeline_of_an_idle_original(scene, tmp_path, monkeypatch):
+    with start(balsad(), tmp_path / "data") as prod:
+        prod.etcdctl("put", "of-original", "1")
+    shutil.copytree(tmp_path / "data", tmp_path / "copied")
+    prod = scene.enter_context(start(balsad(), tmp_path / "data", like=prod))
+    active = scene.running(prod.client_url, "active")
+    active.wait_for(events.BackupFinished)
+    with start(balsad(), tmp_path / "copied") as clone:
+        clone.etcdctl("put", "of-clone", "1")
+    clone = scene.enter_context(start(balsad(), tmp_path / "copied", like=clone))
+    monkeypatch.setattr(live_history, "machine_token", lambda: "another")
+
+    with pytest.raises(CloneRefused):
+        scene.guard(clone.client_url, "job").take_backup()
+
+    assert keys_of(active.restore(tmp_path)) == {b"of-original": b"1"}
+
+
+def test_a_full_backup_does_not_need_an_archiver_that_has_died_with_the_leader(scene, tmp_path):
+    with start(balsad(), tmp_path / "data") as prod:
+        job = scene.guard(prod.client_url, "job")
+        job.take_backup()
+    open_for_writing(scene.target, job.history().current).take_turn(
+        1, "lost:1", "", Candidate(pulse_s=0.1, machine="x")
+    )
+    prod = scene.enter_context(start(balsad(), tmp_path / "data", like=prod))
+    prod.etcdctl("put", "later", "1")
+
+    assert job.take_backup().manifest.is_continuous
 
 
 def test_a_machine_that_has_seen_the_cluster_serve_since_a_rebuild_does_not_follow_that(scene, tmp_path, monkeypatch):

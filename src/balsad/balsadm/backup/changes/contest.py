@@ -23,6 +23,7 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.coordination import clones
 from balsad.balsadm.backup.coordination.live_history import (
+    COPY_PULSES,
     is_elsewhere,
     may_serve_other_cluster,
     refuse_live_history,
@@ -40,8 +41,6 @@ from balsad.balsadm.cluster.members import probe_cluster
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 
-_COPY_PULSES: Final = 1.2
-"""For how many intervals between pulses a possible copy waits. After a power cut, that delays the archiving."""
 _OUTAGE_MS_MAX: Final = 3_600_000
 """A cluster that returns later than this after another has replaced it is a leftover, whatever it serves."""
 
@@ -157,7 +156,7 @@ class Contest:
         return not self._is_outdated(attempt, current)
 
     def _wait_for_life(self, attempt: Attempt, current: StoredTimeline, turn: Election) -> Election | None:
-        wait_s = _COPY_PULSES * turn.candidate.pulse_s
+        wait_s = COPY_PULSES * turn.candidate.pulse_s
         return wait_for_life(self._target, attempt.catalog, current, turn, wait_s, self._stop.wait)
 
     def _is_outdated(self, attempt: Attempt, current: StoredTimeline) -> bool:

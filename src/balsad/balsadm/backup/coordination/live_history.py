@@ -37,6 +37,8 @@ from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
 
+COPY_PULSES: Final = 1.2
+"""For how many intervals between pulses a possible copy waits. After a power cut, that delays the archiving."""
 _POLL_S: Final = 1.0
 _LISTING_POLLS: Final = 5
 """Without a pulse, the target is listed in only one of this many polls."""
@@ -98,6 +100,22 @@ def refuse_live_history(
         addresses = ", ".join(stored.timeline.addresses) or "-"
         fields = {"name": cluster.name or "-", "host": live.host, "addresses": addresses}
         raise Problem("history-in-use", code=REFUSED, url=redact(target.url), **fields)
+
+
+def is_unwatched(
+    target: Target, catalog: Catalog, stored: StoredTimeline, cluster: ClusterIdentity, revision: int
+) -> bool:
+    """Whether a living archiver stores none of a cluster's writes up to `revision`, so that it watches another."""
+    first = turn = open_for_writing(target, stored).turn()
+    stores_between_pulses = 2 * turn.candidate.segment_s < turn.candidate.pulse_s
+    if turn.stored >= revision or not stores_between_pulses or not may_serve_other_cluster(stored, turn, cluster):
+        return False
+    for _ in range(2):  # The first pulse may have been due just before the archiver stored those writes.
+        live = wait_for_life(target, catalog, stored, turn, COPY_PULSES * turn.candidate.pulse_s, time.sleep)
+        if live is None or (live.number, live.stored) != (first.number, first.stored):
+            return False
+        turn = live
+    return True
 
 
 def wait_for_life(

@@ -23,7 +23,7 @@ from balsad.balsadm.backup.catalog.emptied import NewHistory, classify_break
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.coordination import clones
-from balsad.balsadm.backup.coordination.live_history import refuse_live_history
+from balsad.balsadm.backup.coordination.live_history import is_unwatched, refuse_live_history
 from balsad.balsadm.backup.formats.anchor import (
     Anchor,
     Break,
@@ -105,6 +105,7 @@ class Placement:
             difference = self._compare(current, draft, snapshot, position)
             if difference is None or difference.reason not in DIVERGED:
                 if position is None or not is_v2_behind(current.v2_index):
+                    self._refuse_copy(current, draft.revision, term)
                     return self._continuing(current, draft, is_continuous=difference is None)
                 difference = Break(Reason.INDEX)  # only the v2 API shows that the log began again
             refuse_live_history(target, self.catalog, current, self.cluster)
@@ -125,6 +126,13 @@ class Placement:
         if timeline.is_restored and draft.revision == self.anchor.revision == timeline.start_revision:
             return None  # Nothing was written since balsadm's restore, so there are no events to compare.
         return _compare_events(self.anchor, draft, snapshot)
+
+    def _refuse_copy(self, current: StoredTimeline, revision: int, term: int) -> None:
+        """A copy that was not rebuilt continues the timeline of an idle original, but its start has begun a term."""
+        target = self.archive.target
+        may_be_copy = revision > self.anchor.revision and term > self.anchor.term
+        if may_be_copy and is_unwatched(target, self.catalog, current, self.cluster, revision):
+            raise clones.clone_refusal(target.url, current, self.cluster)
 
     def _continuing(self, current: StoredTimeline, draft: Manifest, *, is_continuous: bool) -> Manifest:
         """Put a draft on the current timeline, and record how far its member is behind the stored revisions."""
