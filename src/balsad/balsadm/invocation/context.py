@@ -123,6 +123,7 @@ class Context:
     def _follows_cluster(self) -> bool:
         """Whether this command compares the cluster with the cluster file, in case it was rebuilt or moved."""
         is_offline = self.given("print", "to-dir", "to-file") or self.name == "recover clean"
+        is_offline = is_offline or (self.name == "top" and self.given("at"))
         return self.name.startswith(_FOLLOW_THE_CLUSTER) and not is_offline
 
     def announce_cluster(self) -> None:
