@@ -83,7 +83,7 @@ def test_new_writes_do_not_make_a_second_divergent_member_a_rival(servers, conte
 
     monkeypatch.setattr(comparer, "read_server_keys", read_after_write)
 
-    facts = with_divergent_members(context, replace(facts, hashes=tuple(hashes)), {})
+    facts = with_divergent_members(context, replace(facts, hashes=tuple(hashes)))
 
     assert len(revisions) == 2
     assert (facts.second_clusters, facts.unread) == ((), ())

@@ -143,7 +143,7 @@ def test_the_doctor_reports_an_open_peer_port_only_with_authentication(tmp_path,
     facts = survey("up")
     facts = replace(facts, has_users=has_users, members=(replace(facts.members[0], installation=installation),))
 
-    facts = with_peer_port_finding(facts, SimpleNamespace(borrowed_from="m1"))
+    facts = with_peer_port_finding(facts, SimpleNamespace(borrowed_from="m1", pki_directory=""))
 
     assert [finding.id for finding in diagnose(facts, ["peer-port-open"])] == expected
 
