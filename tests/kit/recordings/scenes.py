@@ -97,19 +97,19 @@ def port_taken(stage):
 
 @scene("blocked", follows=True)
 def missing_program(stage):
-    stage.m1.run(f"systemctl stop web; mv {stage.installation.program} /root/etcd")
+    stage.m1.run(f"systemctl stop web; mv {stage.installation.program} /mnt/etcd")
     stage.fail_to_start(stage.m1)
 
 
 @scene("blocked", follows=True)
 def unmounted_disk(stage):
-    stage.m1.run(f"mv /root/etcd {stage.installation.program}; mv {stage.data_dir}/member /root")
+    stage.m1.run(f"mv /mnt/etcd {stage.installation.program}; mv {stage.data_dir}/member /mnt")
     stage.m1.run(f"echo '/dev/vdb {stage.data_dir} ext4 defaults,nofail 0 2' >> /etc/fstab")
 
 
 @scene("without-data", "recover member m1", follows=True)
 def emptied_member(stage):
-    stage.m1.run("sed -i /vdb/d /etc/fstab; rm -rf /root/member")
+    stage.m1.run("sed -i /vdb/d /etc/fstab; rm -rf /mnt/member")
     stage.fail_to_start(stage.m1)
 
 

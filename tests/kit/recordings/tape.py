@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from balsad.balsadm.base.journal import STAMP
 from tests.kit.recordings.values import from_json, to_json
 
-HOME = "/home/operator"
+HOME = "/srv/operator"
 """Stands for the directory of the operator's files."""
 
 
