@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.change_tracking import mark_confirmed
 from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand, balsadm
-from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, UserWanted, V2RootNeeded, WrongPassword
+from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem, V2RootNeeded, WrongPassword
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
 from balsad.balsadm.output.report import Report
@@ -246,7 +246,7 @@ class Context:
 
     def _with_unfinished_restore(self, problem: Problem) -> Problem:
         """Explain a rejected login by the restore that has brought back other users, and waits for one of them."""
-        if not isinstance(problem, WrongPassword | UserWanted):
+        if not isinstance(problem, WrongPassword):
             return problem
         from balsad.balsadm.base.journal import unfinished
         from balsad.balsadm.base.state_dir import state_dir
