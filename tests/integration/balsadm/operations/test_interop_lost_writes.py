@@ -520,7 +520,7 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
 
 
 def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, monkeypatch):
-    def fail(*_):
+    def fail(*_, **__):
         raise OSError("No space left on device")
 
     async def refuse(*_, **__):
