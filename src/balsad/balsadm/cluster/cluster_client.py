@@ -13,7 +13,7 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.connection import Connection, make_client, page_tls
-from balsad.balsadm.cluster.member_records import Membership, listed_members
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import (
     ALARMS,
     MemberStatus,
@@ -28,6 +28,7 @@ from balsad.balsadm.cluster.members import (
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import reach, read_linearizably
+from balsad.balsadm.cluster.server_reports import ask_server
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.output.reporter import Reporter
@@ -234,14 +235,10 @@ class ClusterClient(BlockingClient):
 
         async def members_at(endpoint: str) -> Membership | None:
             try:
-                async with single_endpoint(self.client, endpoint) as client:
-                    await reach(client, _RESPONSE_S)
-                    status = await client.maintenance.status(timeout=_RESPONSE_S)
-                    listed = await client.cluster.members(linearizable=False, timeout=_RESPONSE_S)
+                return (await ask_server(self.client, endpoint, _RESPONSE_S)).membership
             except RequestError as error:
                 self._errors[endpoint] = problem_of_call(error, [endpoint], "")
                 return None
-            return listed_members(listed, status.raftAppliedIndex, endpoint)
 
         routes.prepare(endpoints)
         self._errors = {}

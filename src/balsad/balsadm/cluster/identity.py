@@ -2,12 +2,15 @@
 
 A member is its ID and its cluster's ID. Its name and its client URLs are only what was last published for that ID:
 they can be missing, and a server that runs on a copy of its data overwrites them.
+
+Settings and plans have no IDs, and a replacement gets a new one. There, `is_same_server` compares names and peer URLs.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 
 class ServerId(NamedTuple):
@@ -36,3 +39,30 @@ def identify(found: ServerId, expected: ServerId) -> Occupant:
     if not found.member_id or not expected.member_id:
         return Occupant.UNKNOWN
     return Occupant.MEMBER if found.member_id == expected.member_id else Occupant.OTHER_MEMBER
+
+
+class Addressed(Protocol):
+    """Whatever names a server: an entry of a member list, a host in a plan, or the settings on a host."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def peer_urls(self) -> Sequence[str]: ...
+
+
+def shares_peer_url(server: Addressed, other: Addressed) -> bool:
+    return not set(server.peer_urls).isdisjoint(other.peer_urls)
+
+
+def is_same_server(server: Addressed, other: Addressed) -> bool:
+    """Whether two servers have the same name, or share a peer URL.
+
+    A member has no name until it has started, and its replacement may have another address.
+    """
+    has_same_name = bool(server.name) and server.name == other.name
+    return has_same_name or shares_peer_url(server, other)
+
+
+def is_among(server: Addressed, others: Iterable[Addressed]) -> bool:
+    return any(is_same_server(server, other) for other in others)

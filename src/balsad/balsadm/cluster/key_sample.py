@@ -22,12 +22,12 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.client.messages import KeyValue, RangeResponse, StatusResponse
 from balsad.errors import CompactedError
 
 if TYPE_CHECKING:
+    from balsad.balsadm.cluster.members import MemberStatus
     from balsad.client.client import Client
 
 _SMALL_DB_BYTES: Final = 16 << 20

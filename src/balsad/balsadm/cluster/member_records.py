@@ -23,15 +23,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.files import PUBLIC_FILE, replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.key_sample import KeySample
-from balsad.balsadm.cluster.members import MemberStatus
 from balsad.base.small_files import parse_json, read_small_file
 from balsad.client.messages import Member, MemberListResponse
+
+if TYPE_CHECKING:
+    from balsad.balsadm.cluster.members import MemberStatus
 
 _FORMAT: Final = 1
 _CLUSTERS: Final = "clusters"
@@ -99,29 +101,48 @@ class Progress:
 def membership_of(seen: Sequence[MemberStatus], source: str) -> Membership:
     """The members of a running cluster, after probing all of them."""
     cluster_id, index = (seen[0].cluster_id, seen[0].listed_at) if seen else (0, 0)
-    return _membership([status.member for status in seen], cluster_id, index, 0, source)
+    return learned_now((known_member(status.member) for status in seen), cluster_id, index, 0, source)
 
 
 def listed_members(listed: MemberListResponse, index: int, source: str) -> Membership:
     """The member list of one server, whose log is applied up to `index`."""
-    return _membership(listed.members, listed.header.cluster_id, index, listed.header.member_id, source)
+    header = listed.header
+    return learned_now(map(known_member, listed.members), header.cluster_id, index, header.member_id, source)
 
 
-def _membership(members: Iterable[Member], cluster_id: int, index: int, reporter_id: int, source: str) -> Membership:
-    known = (
-        KnownMember(
-            name=member.name,
-            id=f"{member.ID:x}",
-            peer_urls=tuple(member.peerURLs),
-            client_urls=tuple(member.clientURLs),
-            is_learner=member.isLearner,
-        )
-        for member in sorted(members, key=lambda member: (member.name, member.ID))
-    )
-    at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    reporter = f"{reporter_id:x}" if reporter_id else ""
+def learned_now(
+    members: Iterable[KnownMember], cluster_id: int, index: int, responder_id: int, source: str
+) -> Membership:
+    """A member list from the API, sorted by name. `responder_id` is 0 if it is not from a single response."""
     return Membership(
-        cluster_id=f"{cluster_id:x}", index=index, members=tuple(known), source=source, at=at, told_by=reporter
+        cluster_id=f"{cluster_id:x}",
+        index=index,
+        members=tuple(sorted(members, key=lambda member: (member.name, int(member.id, 16)))),
+        source=source,
+        at=datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        told_by=f"{responder_id:x}" if responder_id else "",
+    )
+
+
+def known_member(member: Member) -> KnownMember:
+    """A member as the API lists it."""
+    return KnownMember(
+        name=member.name,
+        id=f"{member.ID:x}",
+        peer_urls=tuple(member.peerURLs),
+        client_urls=tuple(member.clientURLs),
+        is_learner=member.isLearner,
+    )
+
+
+def as_listed(member: KnownMember, substitute_id: int = 0) -> Member:
+    """The reverse of `known_member`. `substitute_id` is for a member that only settings name."""
+    return Member(
+        ID=int(member.id, 16) if member.id else substitute_id,
+        name=member.name,
+        peerURLs=list(member.peer_urls),
+        clientURLs=list(member.client_urls),
+        isLearner=member.is_learner,
     )
 
 

@@ -11,13 +11,8 @@ from typing import Any, Final, TypeVar
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
-from balsad.balsadm.cluster.probing import (
-    Probed,
-    probe_endpoint,
-    probe_member,
-    reach,
-    read_linearizably,
-)
+from balsad.balsadm.cluster.member_records import KnownMember, as_listed, known_member
+from balsad.balsadm.cluster.probing import probe_endpoint, probe_member, reach, read_linearizably
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
 from balsad.base.load import PROBE_KEY
@@ -57,6 +52,15 @@ class MemberStatus:
     @property
     def name(self) -> str:
         return self.member.name or f"{self.member.ID:x}"
+
+    @property
+    def known(self) -> KnownMember:
+        """Its entry as plans and host inspections take it: always with a name, and without client URLs."""
+        return replace(known_member(self.member), name=self.name, client_urls=())
+
+    def is_called(self, text: str) -> bool:
+        """Whether this is its name or its hexadecimal ID."""
+        return text in (self.member.name, f"{self.member.ID:x}")
 
     @property
     def id(self) -> ServerId:
@@ -197,8 +201,8 @@ async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
         current = await call_endpoint(client, serving.endpoint, lambda single: _list_members(single, timeout_s))
         # The healthy one may have lost its data and started alone. It then counts as failed, and the first list stays.
         if len(current.members) == 1 and _is_emptied_founder(serving.status, _status_of_lister(listed, members)):
-            probe = Probe(member_id=serving.member.ID, contact=Contact.FAILED)
-            _record(serving, Probed(probe, serving.endpoint, error="it has started another cluster with its old IDs"))
+            probe = Probe(member_id=serving.member.ID, contact=Contact.FAILED, endpoint=serving.endpoint)
+            _record(serving, replace(probe, error="it has started another cluster with its old IDs"))
             _assign_verdicts(members)
         else:
             if _membership(current) != _membership(listed):
@@ -282,14 +286,13 @@ async def _probe_nameless(client: Client, members: Sequence[MemberStatus], timeo
                 continue
             # A member of an earlier installation has the same IDs, but does not serve under this leader.
             probed = await probe_endpoint(client, member.member, report.endpoint, member.cluster_id, timeout_s)
-            if probed.probe.served and report.leader_id == leader_id:
-                member.member = report.own_entry
+            if probed.served and report.leader_id == leader_id:
+                member.member = as_listed(report.own_entry)
                 _record(member, probed)
 
 
-def _record(member: MemberStatus, probed: Probed) -> None:
-    member.probe, member.endpoint = probed.probe, probed.endpoint
-    member.status, member.error = probed.status, probed.error
+def _record(member: MemberStatus, probe: Probe) -> None:
+    member.probe, member.endpoint, member.status, member.error = probe, probe.endpoint, probe.status, probe.error
 
 
 def _balancer_urls(members: Sequence[MemberStatus]) -> list[str]:
@@ -308,7 +311,7 @@ async def _probe_behind_balancer(client: Client, members: Sequence[MemberStatus]
     async def probe(member: MemberStatus) -> None:
         for url in likely_client_urls(member.member.peerURLs, balancer_urls):
             probed = await probe_endpoint(client, member.member, url, member.cluster_id, timeout_s)
-            if probed.status is not None and not probed.probe.is_foreign:
+            if probed.status is not None and not probed.is_foreign:
                 _record(member, probed)
                 return
 
@@ -331,8 +334,7 @@ async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus]
             continue
         member = missing.pop((probed.status.header.cluster_id, probed.status.header.member_id), None)
         if member is not None:
-            probe = replace(probed.probe, member_id=member.member.ID, is_learner=member.member.isLearner)
-            _record(member, replace(probed, probe=probe))
+            _record(member, replace(probed, member_id=member.member.ID, is_learner=member.member.isLearner))
 
 
 async def read_at_each(client: Client) -> list[Read]:

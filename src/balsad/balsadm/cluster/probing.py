@@ -6,7 +6,7 @@ import os
 import re
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
@@ -37,36 +37,23 @@ probed_key: Final = ContextVar[bytes]("probed_key")
 """Replaces PROBE_KEY in a task's probes. A denied read also proves a quorum, but it appears in the audit log."""
 
 
-@dataclass(frozen=True, slots=True)
-class Probed:
-    """The result of probing a member at one endpoint."""
-
-    probe: Probe
-    endpoint: str = ""
-    status: StatusResponse | None = None
-    error: str = ""
-    """Why there is no status."""
-    is_broken: bool = False
-    """Whether a connection broke, as it does while a member shuts down."""
-
-
 def _key() -> bytes:
     return probed_key.get(PROBE_KEY.encode())
 
 
-async def probe_member(client: Client, member: Member, cluster_id: int, timeout_s: float) -> Probed:
+async def probe_member(client: Client, member: Member, cluster_id: int, timeout_s: float) -> Probe:
     """Try the member's client URLs until one responds. `timeout_s` applies to each step.
 
     A loopback URL beside others counts only if the member itself responds there: this may not be its host.
     """
-    result = Probed(Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL), error="-")
+    result = Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL, error="-")
     # Of both kinds of URL, as during `secure`, the one that fits the client comes first.
     urls = routes.member_urls(sorted(member.clientURLs, key=lambda url: url.startswith("https") != client.has_tls))
     for endpoint in urls:
         probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
         if probed.is_broken:
             probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
-        is_itself = probed.status is not None and not probed.probe.is_foreign
+        is_itself = probed.status is not None and not probed.is_foreign
         has_only_loopback = routes.leads_to_caller(urls[0])  # loopback URLs come last
         if is_itself or has_only_loopback or not routes.leads_to_caller(endpoint):
             result = probed
@@ -75,9 +62,9 @@ async def probe_member(client: Client, member: Member, cluster_id: int, timeout_
     return result
 
 
-async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_id: int, timeout_s: float) -> Probed:
+async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_id: int, timeout_s: float) -> Probe:
     """Probe a member at one endpoint. `cluster_id` is the ID that the member should report; 0 accepts any."""
-    probe = Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.CONNECTED)
+    probe = Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.CONNECTED, endpoint=endpoint)
     single = client.only(endpoint)
     try:
         try:
@@ -86,7 +73,7 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
             cause = error.__cause__
             probe = replace(probe, contact=await classify_failure(client.loop, cause, endpoint, member))
             is_broken = isinstance(cause, ConnectionResetError)
-            return Probed(probe, endpoint, error=why_unreachable(cause or error), is_broken=is_broken)
+            return replace(probe, error=why_unreachable(cause or error), is_broken=is_broken)
         # The read comes first: it may wait for an election, and the status then names the new leader.
         started = client.loop.time()
         read = await read_linearizably(single, timeout_s)
@@ -94,28 +81,28 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
         try:
             status = await single.maintenance.status(timeout=timeout_s)
         except RequestError as error:
-            return _without_status(probe, endpoint, error)
+            return _without_status(probe, error)
         header = status.header
         occupant = identify(ServerId(header.cluster_id, header.member_id), ServerId(cluster_id, member.ID))
         if occupant is Occupant.OTHER_MEMBER:
             # Counting the same process twice would overstate the number of members that can fail.
             error_text = f"member {header.member_id:x} responds at its address"
-            return Probed(replace(probe, contact=Contact.FAILED, read=Read.NOT_TRIED), endpoint, error=error_text)
+            return replace(probe, contact=Contact.FAILED, read=Read.NOT_TRIED, error=error_text)
         if single.channel.token and read is Read.SERVED and rejects_tokens(status.version):
             probe = replace(probe, rejects_tokens=await _rejects_own_token(single, timeout_s))
-        return Probed(_with_status(probe, status, occupant), endpoint, status)
+        return _with_status(probe, status, occupant)
     finally:
         await single.close()
 
 
-def _without_status(probe: Probe, endpoint: str, error: RequestError) -> Probed:
+def _without_status(probe: Probe, error: RequestError) -> Probe:
     """The result for a member that has accepted the connection, but failed the request for its status."""
     # Renewing a token at a member that is cut off fails with these errors, over an intact connection.
     is_rejected = error.text in (LEARNER_REFUSAL, _NO_LEADER)
     is_broken = not is_rejected and (error.code == Code.UNAVAILABLE or error.__cause__ is not None)
     contact = Contact.FAILED if is_broken else Contact.CONNECTED
     probe = replace(probe, contact=contact, is_denied=not is_passing(error))
-    return Probed(probe, endpoint, error=why_unreachable(error.__cause__ or error), is_broken=is_broken)
+    return replace(probe, error=why_unreachable(error.__cause__ or error), is_broken=is_broken)
 
 
 async def _rejects_own_token(client: Client, timeout_s: float) -> bool:
@@ -132,6 +119,7 @@ def _with_status(probe: Probe, status: StatusResponse, occupant: Occupant) -> Pr
     alarms = (match for text in status.errors if (match := _ALARM.search(text)))
     return replace(
         probe,
+        status=status,
         progress=Progress(leader_id=status.leader, committed=status.raftIndex, applied=status.raftAppliedIndex),
         is_foreign=occupant is Occupant.OTHER_CLUSTER,
         alarms=frozenset((int(match[1] or 0), match[2]) for match in alarms),

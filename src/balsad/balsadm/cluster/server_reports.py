@@ -10,9 +10,9 @@ from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.identity import ServerId
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, known_member, learned_now
 from balsad.balsadm.cluster.probing import reach, why_unreachable
 from balsad.client.client import Client
-from balsad.client.messages import Member
 from balsad.errors import AuthFailedError, PermissionDeniedError, RequestError, UserEmptyError
 
 _CONNECT_S: Final = 1.5
@@ -28,17 +28,31 @@ class ServerReport:
     leader_id: int
     """0 if it has no leader."""
     revision: int
-    members: Sequence[Member]
+    members: Sequence[KnownMember]
+    applied: int = 0
+    """The index of the last Raft entry that it has applied."""
 
     @property
-    def own_entry(self) -> Member:
-        """Its entry in its own member list; an empty one if it was removed."""
-        return next((member for member in self.members if self.id.member_id == member.ID), Member())
+    def cluster_id(self) -> str:
+        return f"{self.id.cluster_id:x}"
 
-    def member_at(self, peer_urls: Iterable[str]) -> Member | None:
+    @property
+    def member_id(self) -> str:
+        return f"{self.id.member_id:x}"
+
+    @property
+    def membership(self) -> Membership:
+        return learned_now(self.members, self.id.cluster_id, self.applied, self.id.member_id, self.endpoint)
+
+    @property
+    def own_entry(self) -> KnownMember:
+        """Its entry in its own member list; an empty one if it was removed."""
+        return next((member for member in self.members if member.id == self.member_id), KnownMember(name=""))
+
+    def member_at(self, peer_urls: Iterable[str]) -> KnownMember | None:
         """Find the entry of its member list that has one of these peer URLs."""
         wanted = set(peer_urls)
-        return next((member for member in self.members if wanted.intersection(member.peerURLs)), None)
+        return next((member for member in self.members if wanted.intersection(member.peer_urls)), None)
 
 
 async def ask_servers(client: Client, endpoints: Iterable[str]) -> dict[str, ServerReport | Unknown]:
@@ -48,14 +62,20 @@ async def ask_servers(client: Client, endpoints: Iterable[str]) -> dict[str, Ser
 
 
 async def _ask(client: Client, endpoint: str) -> ServerReport | Unknown:
-    single = client.only(endpoint)
     try:
-        await reach(single, _CONNECT_S)
-        status = await single.maintenance.status(timeout=_REQUEST_S)
-        listed = await single.cluster.members(linearizable=False, timeout=_REQUEST_S)
+        return await ask_server(client, endpoint, _CONNECT_S)
     except RequestError as error:
         needs_login = isinstance(error, UserEmptyError | PermissionDeniedError | AuthFailedError)
         return Unknown(why_unreachable(error.__cause__ or error), needs_login=needs_login)
+
+
+async def ask_server(client: Client, endpoint: str, connect_s: float) -> ServerReport:
+    """Ask one endpoint. Raises RequestError."""
+    single = client.only(endpoint)
+    try:
+        await reach(single, connect_s)
+        status = await single.maintenance.status(timeout=_REQUEST_S)
+        listed = await single.cluster.members(linearizable=False, timeout=_REQUEST_S)
     finally:
         await single.close()
     return ServerReport(
@@ -63,7 +83,8 @@ async def _ask(client: Client, endpoint: str) -> ServerReport | Unknown:
         id=ServerId(status.header.cluster_id, status.header.member_id),
         leader_id=status.leader,
         revision=status.header.revision,
-        members=listed.members,
+        members=tuple(map(known_member, listed.members)),
+        applied=status.raftAppliedIndex,
     )
 
 

@@ -10,7 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from balsad.client.messages import StatusResponse
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 """By how much a rebuild or a restore raises the revision."""
@@ -124,6 +127,12 @@ class Probe:
 
     member_id: int
     contact: Contact
+    endpoint: str = ""
+    status: StatusResponse | None = None
+    error: str = ""
+    """Why there is no status."""
+    is_broken: bool = False
+    """Whether a connection broke, as it does while a member shuts down."""
     read: Read = Read.NOT_TRIED
     read_s: float = 0.0
     progress: Progress | None = None

@@ -17,7 +17,6 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
-from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
@@ -58,10 +57,9 @@ def read_metrics(
         # Imported late: `status` rarely needs it.
         from balsad.balsadm.performance.host_probe import probe_of, why_no_metrics
 
-        known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
         may_use_ssh = uses_ssh and connection.cluster is not None
         try:
-            probe = probe_of(known, connection, uses_ssh=may_use_ssh)
+            probe = probe_of(member, connection, uses_ssh=may_use_ssh)
             if probe is None:  # its host may not be contacted
                 raise Problem("top-host-skipped") from error
             metrics, clock = probe.read_metrics()

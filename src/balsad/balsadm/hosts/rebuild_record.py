@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember
 
 _CHECKSUM: Final = "checksum"
@@ -49,7 +50,7 @@ class RebuildRecord:
     def after_joins(self, listed: Iterable[KnownMember]) -> RebuildRecord:
         """Stop waiting for the voters in a past member list of the new cluster. They may have been added by hand."""
         voters = [member for member in listed if member.client_urls and not member.is_learner]
-        joined = {member.name for member in self.members if any(is_same_server(member, voter) for voter in voters)}
+        joined = {member.name for member in self.members if is_among(member, voters)}
         return replace(self, waiting=tuple(name for name in self.waiting if name not in joined))
 
     def missing_from(self, voters: Iterable[KnownMember]) -> list[KnownMember]:
@@ -58,15 +59,7 @@ class RebuildRecord:
         if len(voters) >= len(self.members):
             return []
         waiting = [member for member in self.members if member.name in self.waiting]
-        return [member for member in waiting if not any(is_same_server(member, voter) for voter in voters)]
-
-
-def is_same_server(planned: KnownMember, listed: KnownMember) -> bool:
-    """Whether two entries have the same name, or share a peer URL.
-
-    A member has no name until it has started, and its replacement may have another address.
-    """
-    return planned.name == listed.name or not set(planned.peer_urls).isdisjoint(listed.peer_urls)
+        return [member for member in waiting if not is_among(member, voters)]
 
 
 def agreed_record(records: Iterable[RebuildRecord | None], cluster_id: str) -> RebuildRecord | None:

@@ -59,7 +59,7 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
 
     # 3. Record the servers that were found, and the members that they list, in `initial_endpoints`. A rebuild and the
     # search for second clusters ask at those, whichever cluster is selected.
-    listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
+    listed = [url for report in reports for member in report.members for url in member.client_urls[:1]]
     found = _on_other_hosts([*(report.endpoint for report in reports), *listed], own_url)
     to_ask = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in other_endpoints)
     # `load_balancer` is set only for a member that knows no other member.
@@ -100,7 +100,7 @@ def _ask(
     for other in others:
         if isinstance(other, ServerReport) and len(other.members) > 1:
             entry = other.member_at(detected.peer_urls)
-            if entry is not None and entry.clientURLs:  # it has served there
+            if entry is not None and entry.client_urls:  # it has served there
                 listing.append(other)
     responding = {hostname_of(other.endpoint) for other in others if isinstance(other, ServerReport)}
     return own if isinstance(own, ServerReport) else None, listing, responding

@@ -58,7 +58,7 @@ def _find_server(sources: SurveyInputs, name: str) -> KnownMember | None:
 
 def _server_in(facts: Facts, name: str) -> KnownMember | None:
     """The server with this name in a survey. It has a client URL only if it responds there."""
-    servers = [KnownMember(name=member.name, peer_urls=tuple(member.peer_urls)) for member in facts.members]
+    servers: list[KnownMember] = [*facts.members]
     servers += [KnownMember(name=copy.name, peer_urls=(copy.peer_url,)) for copy in facts.copies if copy.peer_url]
     peer_urls = next((server.peer_urls for server in servers if server.name == name), ())
     responding = [(second_cluster.name, second_cluster.endpoint) for second_cluster in facts.second_clusters]

@@ -103,11 +103,10 @@ def advise_on_compaction(
     `has_read_keys` is False if the caller has not read the keys, which would show whether the data is Kubernetes'.
     """
     from balsad.balsadm.hosts.transport.ssh import without_prompts
-    from balsad.balsadm.operations.engine.intent import known_member
     from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 
     with without_prompts():
-        installation = inspect_member(session, known_member(member))
+        installation = inspect_member(session, member.known)
     server = installation.running
     if not has_read_keys and installation.installer is not Installer.NONE:
         return  # it belongs to Kubernetes, whose API server compacts

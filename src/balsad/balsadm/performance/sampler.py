@@ -47,16 +47,7 @@ _POLL_S: Final = 0.02
 
 def reachable_members(statuses: Sequence[MemberStatus]) -> list[KnownMember]:
     """The started members, each with the one client URL at which it responded or was last tried."""
-    return [
-        KnownMember(
-            name=status.name,
-            id=f"{status.member.ID:x}",
-            peer_urls=tuple(status.member.peerURLs),
-            client_urls=(status.endpoint,),
-        )
-        for status in statuses
-        if status.endpoint
-    ]
+    return [replace(status.known, client_urls=(status.endpoint,)) for status in statuses if status.endpoint]
 
 
 class Sampler:

@@ -175,16 +175,15 @@ def _with_replicas(sources: SurveyInputs, facts: Facts) -> Facts:
         return facts
     from balsad.balsadm.hosts.supervisors.statefulset.replicas import crash_loop, replica_findings
 
-    identities = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
     try:
         members = []
-        for member, identity in zip(facts.members, identities, strict=True):
+        for member in facts.members:
             if member.health in (Health.STOPPED, Health.DOWN):
-                crashes, log_command = crash_loop(statefulset, identity)
+                crashes, log_command = crash_loop(statefulset, member)
                 members.append(replace(member, crashes=crashes, crash_log=log_command))
             else:
                 members.append(member)
-        findings = tuple(replica_findings(statefulset, identities))
+        findings = tuple(replica_findings(statefulset, facts.members))
         return replace(facts, members=tuple(members), replica_findings=findings)
     except Problem as problem:
         reason = sources.output.text.reason(problem.id, problem.facts)

@@ -27,7 +27,6 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
@@ -69,18 +68,14 @@ def _has_quorum_returned(session: ClusterSession, survey: ClusterSurvey) -> bool
     """Whether the members, which had no quorum when the survey probed them, have one now. Raises Problem."""
     facts = survey.facts
     running = [member for member in facts.voters if member.host.is_running and not member.is_foreign]
-    if facts.has_quorum or not running or not session.has_client or _shows_quorum(survey.members):
+    if facts.has_quorum or not running or not session.has_client or cluster_health(survey.members).has_quorum:
         return False
     urls = [url for member in running for url in (member.endpoint, *routes.member_urls(member.client_urls)[:1]) if url]
     if not ClusterClient(session.client, session.loop, session).serving(urls):  # no login, which could take long
         return False
     session.reconnect(session.connection)  # a login fails without a quorum, so the session may be anonymous
     members, _ = probe_endpoints(session)
-    return _shows_quorum(members)
-
-
-def _shows_quorum(members: Sequence[MemberStatus]) -> bool:
-    return bool(members) and cluster_health(members).state not in (ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
+    return cluster_health(members).has_quorum
 
 
 def _survey_once(

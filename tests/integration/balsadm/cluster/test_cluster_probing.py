@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.cluster import members, routes
 from balsad.balsadm.cluster.members import probe_members, without_foreign_endpoints
-from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member
+from balsad.balsadm.cluster.probing import probe_endpoint, probe_member
 from balsad.balsadm.cluster.verdict import Contact, Probe
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
@@ -30,7 +30,7 @@ def test_a_server_with_a_shorter_log_is_not_taken_for_hung():
         probed = loop.run(probe_endpoint(client, ListedMember(), other.url, 0, 10))
 
         loop.run(client.close())
-    assert probed.status is not None and probed.probe.served
+    assert probed.status is not None and probed.served
 
 
 def test_a_changed_password_does_not_hide_the_recorded_members():
@@ -60,13 +60,13 @@ def test_a_loopback_url_says_nothing_about_a_member_that_is_not_there(here, monk
 
         loop.run(client.close())
     expected = (loopback, Contact.CONNECTED) if here == "the member" else (own, Contact.SILENT)
-    assert (probed.endpoint, probed.probe.contact) == expected
+    assert (probed.endpoint, probed.contact) == expected
 
 
 @pytest.mark.parametrize("found_at", ["its host", "the balancer"])
 def test_a_member_is_found_although_the_load_balancer_has_chosen_another(found_at, monkeypatch):
     async def probe_wrong_member(client, member, cluster_id, timeout_s):
-        return Probed(Probe(member_id=member.ID, contact=Contact.FAILED), error="another member responds")
+        return Probe(member_id=member.ID, contact=Contact.FAILED, error="another member responds")
 
     monkeypatch.setattr(routes, "is_loopback", lambda _: False)
     monkeypatch.setattr(members, "probe_member", probe_wrong_member)

@@ -76,7 +76,7 @@ def test_later_probes_of_a_silent_server_open_no_connection(sockets, addresses):
     client = Client([url], loop=routes.routed_loop(loop, [url]))
 
     def probe():
-        return loop.run(probe_member(client, Member(ID=1, clientURLs=[url]), 0, 1.0)).probe.contact
+        return loop.run(probe_member(client, Member(ID=1, clientURLs=[url]), 0, 1.0)).contact
 
     def count_connections():
         count = 0

@@ -22,7 +22,6 @@ from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import RecoverMember, Reset
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.texts import Texts
-from balsad.client.messages import Member
 from tests.kit.balsadm.surveys import AHEAD, RUNS, STATES, THREE, survey, with_last
 
 DEFAULT_URL, FIRST_URL, THIRD_URL = "http://localhost:2380", "https://10.0.0.1:2380", "https://10.0.0.3:2380"
@@ -34,7 +33,7 @@ REUNION = Reset("m1", members=(f"m1={FIRST_URL}", f"n3={THIRD_URL}"))
 
 def single(cluster_id, peer_url, revision):
     """The server n3, as the only member of its cluster."""
-    entry = Member(ID=1, name="n3", peerURLs=[peer_url], clientURLs=[ENDPOINT])
+    entry = KnownMember(id="1", name="n3", peer_urls=(peer_url,), client_urls=(ENDPOINT,))
     return ServerReport(endpoint=ENDPOINT, id=ServerId(cluster_id, 1), leader_id=1, revision=revision, members=[entry])
 
 
@@ -118,7 +117,7 @@ def test_a_member_on_which_the_quorum_depends_is_not_replaced_alone():
 
 @pytest.mark.parametrize(("cluster_id", "expected"), [(0xC1, "two-histories"), (0xC2, "healthy")])
 def test_a_removed_member_that_serves_alone_is_recognized_by_its_cluster_id(cluster_id, expected):
-    entry = Member(ID=3, name="n3", peerURLs=[THIRD_URL], clientURLs=[ENDPOINT])
+    entry = KnownMember(id="3", name="n3", peer_urls=(THIRD_URL,), client_urls=(ENDPOINT,))
     report = ServerReport(endpoint=ENDPOINT, id=ServerId(cluster_id, 3), leader_id=3, revision=50, members=[entry])
 
     facts = with_reports(with_last(survey("up", "up"), leader_id=1), [report])

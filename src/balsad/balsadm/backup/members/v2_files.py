@@ -9,7 +9,6 @@ from typing import Final
 from balsad.balsadm.backup.formats.v2_listing import encode_whole
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.inspection import inspect_installation
@@ -57,9 +56,8 @@ class V2Files:
         return bool(configured_host(member.name, member.member.peerURLs, self._host_settings(member.name)).ssh)
 
     def _find_host(self, member: MemberStatus) -> MemberHost:
-        known = KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs))
         with visiting(_INSPECTION_S):
-            return inspect_installation(known, self._host_settings(member.name)).host_with_data()
+            return inspect_installation(member.known, self._host_settings(member.name)).host_with_data()
 
 
 def _read_member(host: MemberHost, member: MemberStatus) -> tuple[bytes, int]:

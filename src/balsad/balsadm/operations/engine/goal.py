@@ -20,7 +20,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.operations.engine.intent import Baseline, known_member, observe_process
+from balsad.balsadm.operations.engine.intent import Baseline, observe_process
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_member
 
@@ -57,7 +57,7 @@ class FinalState:
 
     def host_of(self, member: MemberStatus) -> MemberHost:
         known = next((host for host in self.baseline.hosts if host.name == member.name), None)
-        return known or inspect_member(self.session, known_member(member)).require_control(Task.RESTART)
+        return known or inspect_member(self.session, member.known).require_control(Task.RESTART)
 
     def require_restarted(self, member: MemberStatus) -> None:
         """Require that the member's process is another one than when the operation began."""

@@ -11,6 +11,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
@@ -139,7 +140,7 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Report
         versions={name: status.version for name, status in statuses.items()},
         db_bytes={name: status.dbSize for name, status in statuses.items()},
         processes={host.name: mark for host, mark in zip(restarted, marks, strict=True)},
-        members=tuple(map(known_member, members)),
+        members=tuple(member.known for member in members),
         healthy=tuple(f"{member.member.ID:x}" for member in members if member.is_healthy),
         hosts=(*intent.hosts, *inspected),
     )
@@ -157,7 +158,7 @@ def _inspect_others(connection: Connection, members: Sequence[MemberStatus], int
     ]
 
     def inspect(member: MemberStatus) -> Installation:
-        return inspect_installation(known_member(member), connection.host_settings(member.name))
+        return inspect_installation(member.known, connection.host_settings(member.name))
 
     return on_all(others, inspect)
 
@@ -180,13 +181,6 @@ def report_forced_members(output: Reporter, members: Iterable[Installation]) -> 
         output.report(finding if is_editable else replace(finding, remedy=""))
 
 
-def known_member(status: MemberStatus) -> KnownMember:
-    member = status.member
-    return KnownMember(
-        id=f"{member.ID:x}", name=status.name, peer_urls=tuple(member.peerURLs), is_learner=member.isLearner
-    )
-
-
 def require_touched(intent: Intent, members: Sequence[Server]) -> None:
     """Raise Problem if a plan changes single members, but none of those that its finding is about."""
     is_for_whole_cluster = intent.is_new_cluster or not (intent.hosts or intent.removed or intent.joined)
@@ -197,11 +191,10 @@ def require_touched(intent: Intent, members: Sequence[Server]) -> None:
 
 def _touches(intent: Intent, member: Server) -> bool:
     """A member that has not joined has no name yet, and one with wrong settings has other URLs than the list."""
-    changed: list[MemberHost | KnownMember] = [*intent.hosts, *intent.joined]
     places = {(host.ssh, host.data_dir) for host in intent.hosts}
     own = member.installation.host if member.installation else None
     return (
         member.id in {f"{member_id:x}" for member_id in intent.removed}
-        or any(other.name == member.name or set(other.peer_urls) & set(member.peer_urls) for other in changed)
+        or is_among(member, (*intent.hosts, *intent.joined))
         or (own is not None and (own.ssh, own.data_dir) in places)
     )

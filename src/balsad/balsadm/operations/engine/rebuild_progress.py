@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.rebuild_record import is_same_server
 from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
@@ -47,7 +47,7 @@ def stop_waiting(host: MemberHost, voters: Sequence[KnownMember], removed: Seque
     def change(settled: SettledRecord) -> SettledRecord:
         assert settled.rebuild is not None
         missing = settled.rebuild.missing_from(voters)
-        names = [member.name for member in missing if not any(is_same_server(member, other) for other in removed)]
+        names = [member.name for member in missing if not is_among(member, removed)]
         return replace(settled, rebuild=replace(settled.rebuild, waiting=tuple(names)))
 
     _update(host, change)

@@ -34,7 +34,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine import links
 from balsad.balsadm.operations.engine.goal import FinalState
-from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
+from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.reporter import Reporter
 from balsad.base.go.sizes import humanize_bytes
@@ -116,7 +116,7 @@ def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: 
         return  # the cluster was down, and the operation changes no membership
     kept = [member for member in baseline.members if int(member.id, 16) not in intent.removed]
     kept = [replace(member, peer_urls=intent.relisted.get(member.name, member.peer_urls)) for member in kept]
-    expected, found = _describe([*kept, *intent.joined]), _describe(map(known_member, members))
+    expected, found = _describe([*kept, *intent.joined]), _describe(member.known for member in members)
     if found != expected:
         raise Problem("members-unexpected", expected=expected, found=found)
 

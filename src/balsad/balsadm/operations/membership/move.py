@@ -114,7 +114,7 @@ def plan_move(
         changes["initial-cluster"] = addresses.initial_cluster(everyone)
     client_urls = tuple(addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or ""))
     change = MemberChange(host=host, files=settings.edit(changes), timeout_s=timeout_s)
-    rest = on_all(others, lambda other: inspect_member(session, _known(other)))
+    rest = on_all(others, lambda other: inspect_member(session, other.known))
     reachable = [other.host for other in rest if other.server is not None]
     # The new peer URL must be tried from another member's host. This raises the reason why none is usable.
     if rest and not reachable:
@@ -139,10 +139,6 @@ def plan_move(
     )
 
 
-def _known(member: MemberStatus) -> KnownMember:
-    return KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs))
-
-
 def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> None:
     """An unhealthy member may move if the others have a quorum without it. Otherwise all must be healthy."""
     if member.is_healthy or not member.member.name or member.member.isLearner:
@@ -159,10 +155,10 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
     if member.is_healthy:
         # Ask the old address first, so that a mistyped address is never contacted.
         old = configured_host(member.name, member.member.peerURLs, settings)
-        if _listens_on_address(inspect_member(session, _known(member))):
+        if _listens_on_address(inspect_member(session, member.known)):
             addresses.listen_address_for(machine_of(old), address)
     ssh = new_ssh or settings.get("ssh", ssh_to(address))
-    moved = inspect_member(session, _known(member), ssh=ssh)
+    moved = inspect_member(session, member.known, ssh=ssh)
     host = moved.require_control(Task.MOVE_MEMBER)
     if not has_data(host) or (member.is_alive and not supervisor_of(host).pid()):
         raise Problem("move-other-host", code=REFUSED, name=member.name, host=host.place)

@@ -14,7 +14,6 @@ from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import connect
-from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import can_remove_zombies, find_zombies
@@ -114,8 +113,7 @@ def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: st
     former = [known for record in session.recorded for known in record.members if name in (known.name, known.id)]
     urls = {url for known in former for url in known.peer_urls}
     is_listed = any(
-        name in (member.member.name, f"{member.member.ID:x}")
-        or (not member.member.name and urls.intersection(member.member.peerURLs))
+        member.is_called(name) or (not member.member.name and urls.intersection(member.member.peerURLs))
         for member in members
     )
     return bool(former) and not is_listed and cluster_health(members).has_quorum
@@ -125,10 +123,7 @@ def _find_host(
     session: ClusterSession, output: Reporter, member: MemberStatus, others: Sequence[MemberStatus]
 ) -> MemberHost:
     """Return the member's host, and warn if its installer needs further action. Raises Problem."""
-    inspected = inspect_member(
-        session,
-        KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs)),
-    )
+    inspected = inspect_member(session, member.known)
     if isinstance(inspected.problem, HostUnreachable) and not member.is_alive:
         if not inspected.problem.may_be_lost:
             raise inspected.problem.as_refusal()
@@ -152,7 +147,7 @@ class RemoveGoal(Goal[RemovePlan]):
     def require(self, survey: FinalState, plan: RemovePlan | None) -> None:
         if not survey.members:
             raise Problem("goal-unobserved")
-        if any(self.member in (member.member.name, f"{member.member.ID:x}") for member in survey.members):
+        if any(member.is_called(self.member) for member in survey.members):
             raise Problem("goal-member-remains", member=self.member)
         if plan is not None and plan.host is not None:
             survey.require_retired(plan.host)

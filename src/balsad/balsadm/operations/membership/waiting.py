@@ -52,7 +52,7 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
     """
     if session.connection.statefulset is not None:
         return None
-    if any(name in (status.member.name, f"{status.member.ID:x}") for status in session.probe()):
+    if any(status.is_called(name) for status in session.probe()):
         return None
     with output.muted():
         survey = survey_members(PlainInputs(session, output), Depth.ALL_HOSTS)
@@ -74,7 +74,7 @@ def find_stopped_server(session: ClusterSession, output: Reporter, name: str, *,
         member=member,
         learner_id=waiting[name].learner if name in waiting else "",
         host=server.installation.host if server is not None and retirement is not None else None,
-        voters=[KnownMember(name=voter.name, peer_urls=voter.peer_urls) for voter in facts.voters],
+        voters=facts.voters,
         recording_hosts=[found.host for found in installations if found.problem is None and found.host.data_dir],
     )
 

@@ -72,7 +72,7 @@ class _Search:
     def run(self) -> Successor | None:
         """Ask ever more distant places, and return the first successor; None if the known cluster has a leader."""
         at_known = self._ask([*self._session.connection.endpoints, *self._endpoints, *self._session.other_urls])
-        of_known = [report for report in at_known if _id_of(report) == self._known_id]
+        of_known = [report for report in at_known if report.cluster_id == self._known_id]
         if any(report.leader_id for report in of_known):
             return None
         servers = _local_servers()
@@ -122,15 +122,15 @@ class _Search:
         Of several, those with a leader are preferred, and then the one that has replaced the others. If none has, one
         of them is a clone, and none is returned.
         """
-        others = [report for report in reports if _id_of(report) != self._known_id]
-        heirs: dict[str, tuple[list[KnownMember], RebuildRecord]] = {}
+        others = [report for report in reports if report.cluster_id != self._known_id]
+        heirs: dict[str, tuple[Sequence[KnownMember], RebuildRecord]] = {}
         for report in sorted(others, key=lambda report: not report.leader_id):
-            cluster_id, listed = _id_of(report), _members_of(report)
+            cluster_id, listed = report.cluster_id, report.members
             if cluster_id not in heirs:
                 record = self._record_of(cluster_id, local) or self._record_of(cluster_id, self._read_hosts(listed))
                 if record is not None:
                     heirs[cluster_id] = listed, record
-        serving = {_id_of(report) for report in others if report.leader_id} & heirs.keys()
+        serving = {report.cluster_id for report in others if report.leader_id} & heirs.keys()
         candidates = serving or set(heirs)
         records = [heirs[cluster_id][1] for cluster_id in candidates]
         candidates -= {old for record in records for old in _replaced_by(record)}
@@ -155,8 +155,8 @@ class _Search:
         """
         member_ids = {member.id for member in self._members}
         for report in reports:
-            listed = _members_of(report)
-            if _id_of(report) == self._known_id and {member.id for member in listed} == member_ids:
+            listed = report.members
+            if report.cluster_id == self._known_id and {member.id for member in listed} == member_ids:
                 return self._successor(self._known_id, listed)
         return None
 
@@ -173,7 +173,7 @@ class _Search:
         self, cluster_id: str, listed: Sequence[KnownMember], planned: Sequence[KnownMember] = ()
     ) -> Successor:
         """Describe a responding cluster. `listed` is its member list, and `planned` are the members of its rebuild."""
-        serving = [report.endpoint for report in self._reports if _id_of(report) == cluster_id]
+        serving = [report.endpoint for report in self._reports if report.cluster_id == cluster_id]
         started = [member for member in listed if member.client_urls]
         names = {member.name for member in started}
         waiting = [KnownMember(name=new.name, peer_urls=new.peer_urls) for new in planned if new.name not in names]
@@ -232,19 +232,3 @@ def _local_servers() -> list[EtcdServer]:
     with suppress(Problem):  # this machine has no shell
         return [member for member in find_installed() if member.data_dir]
     return []
-
-
-def _id_of(report: ServerReport) -> str:
-    return f"{report.id.cluster_id:x}"
-
-
-def _members_of(report: ServerReport) -> list[KnownMember]:
-    return [
-        KnownMember(
-            name=member.name,
-            id=f"{member.ID:x}",
-            peer_urls=tuple(member.peerURLs),
-            client_urls=tuple(member.clientURLs),
-        )
-        for member in report.members
-    ]

@@ -42,12 +42,11 @@ from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
-from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
 from balsad.balsadm.operations.engine.links import refuse_broken_links
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
 from balsad.balsadm.operations.replacement.plan import NOT_LISTED, MemberPlan, reinstall_commands
-from balsad.balsadm.operations.replacement.selection import find_member, has_name_or_id, is_nameless_at
+from balsad.balsadm.operations.replacement.selection import find_member, is_nameless_at
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir
@@ -126,7 +125,7 @@ class MemberPlanner:
         """Return the peer URL at which the member joins; empty if it keeps the URLs in the member list."""
         if action.peer_url and not is_peer_url(action.peer_url):
             raise Problem("peer-url", code=USAGE, text=action.peer_url)
-        named = [peer for peer in self._members if has_name_or_id(peer, action.member)]
+        named = [peer for peer in self._members if peer.is_called(action.member)]
         # A zombie is a removed member that is listed again.
         for zombie in find_zombies(self._members, self._session.recorded):
             if zombie in named:  # its repair would overwrite the member that has taken its place
@@ -185,7 +184,7 @@ class MemberPlanner:
             return plan
         joining = [KnownMember(name=plan.member, peer_urls=plan.peer_urls)]
         cluster_id = f"{voters[0].cluster_id:x}"
-        record = read_cluster_record(self._session, list(map(known_member, voters)), cluster_id, joining)
+        record = read_cluster_record(self._session, [voter.known for voter in voters], cluster_id, joining)
         if record is None:
             return plan
         plan = replace(plan, record=record.encode().decode())
@@ -214,7 +213,7 @@ class MemberPlanner:
     def _find_host(self, *, is_for_script: bool) -> MemberHost:
         old = self.old
         peer_urls = (self._peer_url,) if self._peer_url else tuple(old.member.peerURLs)
-        known = KnownMember(name=old.name, id=f"{old.member.ID:x}", peer_urls=peer_urls)
+        known = replace(old.known, peer_urls=peer_urls)
         if is_for_script:
             return host_for_script(known, self._session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
         # A distribution such as k3s is refused with its own procedure, which names a healthy member.
@@ -226,7 +225,7 @@ class MemberPlanner:
         own = find_control_planes([host], is_local_checked=is_diagnosed)
         if not own.hosts:
             return own
-        peers = [known_member(other) for other in self.others if other.is_healthy]
+        peers = [other.known for other in self.others if other.is_healthy]
         inspected = on_all(peers, lambda peer: inspect_member(self._session, peer))
         reachable = [installation.host for installation in inspected if installation.problem is None]
         return find_control_planes([host, *reachable], is_local_checked=is_diagnosed)
@@ -256,6 +255,6 @@ class MemberPlanner:
         """Refuse a member that the healthy ones do not trust or cannot connect to: it would never get their data."""
         if not supervisor_of(host).is_data_reachable_while_running:  # a pod
             return
-        peers = [known_member(other) for other in self.others if other.is_healthy]
+        peers = [other.known for other in self.others if other.is_healthy]
         peer_hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
         refuse_broken_links(self._output.text, [host, *peer_hosts], [host.name])

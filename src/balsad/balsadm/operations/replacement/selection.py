@@ -26,7 +26,7 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
     `peer_url` is that of --peer-url, and empty without the flag. With it, the name may be one that the cluster does not
     list, for example after `etcdctl member remove`. The result is then a placeholder, whose ID is `NOT_LISTED`.
     """
-    if peer_url and not any(has_name_or_id(listed, name) for listed in seen):
+    if peer_url and not any(listed.is_called(name) for listed in seen):
         member = MemberStatus(Member(ID=NOT_LISTED, name=name), error="-")
     else:
         member = select_member(seen, name)
@@ -45,10 +45,6 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
     gate.refuse_finalizing(seen, others, member.name)
     _require_addable(member.name, peers)
     return member, others
-
-
-def has_name_or_id(member: MemberStatus, text: str) -> bool:
-    return text in (member.member.name, f"{member.member.ID:x}")
 
 
 def is_nameless_at(member: MemberStatus, peer_url: str) -> bool:

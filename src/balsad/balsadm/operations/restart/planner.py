@@ -29,7 +29,7 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.hosts.rejoining import UNFORCED
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
-from balsad.balsadm.operations.engine.intent import MemberChange, known_member
+from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.balsadm.operations.restart.peer_urls import new_peer_urls, require_dialable
@@ -170,7 +170,7 @@ def _inspect(
     for status in members:
         if status.member.name or inspected.keys() >= set(names):
             continue
-        found = inspect_member(session, known_member(status))
+        found = inspect_member(session, status.known)
         if found.next_start is not None and (name := found.next_start.name) in names and name not in inspected:
             inspected[name] = replace(found, host=replace(found.host, name=name))
             newcomers.append(name)

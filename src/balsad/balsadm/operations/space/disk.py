@@ -17,7 +17,6 @@ from balsad.balsadm.hosts.defragmentation import available_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
-from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.texts import Note
@@ -77,7 +76,7 @@ class _Disk(NamedTuple):
 def _examine_disk(session: ClusterSession, voter: MemberStatus) -> _Disk | None:
     """Measure the free space beside a member's db file. Returns None if its host does not show it."""
     try:
-        host = inspect_member(session, known_member(voter)).host_with_data()
+        host = inspect_member(session, voter.known).host_with_data()
         free_bytes = available_bytes(host)
     except Problem:
         return None

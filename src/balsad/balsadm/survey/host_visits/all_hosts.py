@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 
+from balsad.balsadm.cluster.identity import shares_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
@@ -126,7 +127,7 @@ def _has_led_to_clone(member: Server, visits: Mapping[str, Server]) -> bool:
     """
     server = visits[member.name].server
     # The visited server has the member's peer URL, so it is the member itself.
-    if server is not None and set(server.peer_urls).intersection(member.peer_urls):
+    if server is not None and shares_peer_url(server, member):
         return False
     # `data_of` is set on a host that has another member's data. `installed_name` is the name in that host's settings.
     clones = [visit.host for visit in visits.values() if visit.host.data_of == member.id]

@@ -17,7 +17,6 @@ from typing import Final
 
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
-from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
@@ -43,16 +42,15 @@ def find_installation(
     `settings` say how to reach the host. `has_new_address`: the operator has named it with `--address`.
     A failure is not raised, but returned as the installation's `problem`.
     """
-    known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
-    installation = inspect_installation(known, settings)
+    installation = inspect_installation(member, settings)
     if has_new_address and installation.problem is not None and installation.server is None:
         # No server there has the listed URL. The operator may have put the new address into its settings already.
-        return inspect_installation(known, settings, has_new_address=True)
+        return inspect_installation(member, settings, has_new_address=True)
     # A founding member has never joined: only settings name it, or it is listed by name but has never started.
     is_founding_member = not member.has_id or (member.health is Health.UNSTARTED and member.has_name)
     if is_founding_member and (namesake := find_stopped_namesake(member, installation)) is not None:
         # Its URL comes from `initial-cluster`. Its other settings have another one, which is why it cannot start.
-        return inspect_installation(known, {**settings, "data-dir": namesake.host.data_dir})
+        return inspect_installation(member, {**settings, "data-dir": namesake.host.data_dir})
 
     if installation.problem is None:
         return installation
@@ -61,7 +59,7 @@ def find_installation(
     if is_location_certain:
         return installation
     for address in possible_new_hosts(member, installation.problem, facts):
-        moved = inspect_installation(known, {**settings, "ssh": ssh_to(address)})
+        moved = inspect_installation(member, {**settings, "ssh": ssh_to(address)})
         if moved.problem is None and _has_moved(member, moved):
             return moved
     return installation

@@ -15,6 +15,7 @@ from typing import Final
 from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import FilesDeleted, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.identity import shares_peer_url
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import (
     free_bytes,
@@ -253,5 +254,5 @@ def _is_data_of(member: Server, host: MemberHost, path: str) -> bool:
         return False
     for listed in stored.members:
         if listed.id == owner_id:
-            return not set(listed.peer_urls).isdisjoint(member.peer_urls)
+            return shares_peer_url(listed, member)
     return False

@@ -22,6 +22,7 @@ from typing import Final
 from balsad.balsadm.base.next_command import Advice, balsadm, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.identity import shares_peer_url
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
 from balsad.balsadm.hosts.local_clusters import find_installed
@@ -188,7 +189,7 @@ def _with_server(node: Node, host: MemberHost, server: EtcdServer, *, is_running
 
 def _is_server_of(other: Server, found: EtcdServer, node: Node) -> bool:
     """Whether a server on the node's host is another member, and not a copy of that member's settings."""
-    if other.name == node.name or set(other.peer_urls).isdisjoint(found.peer_urls):
+    if other.name == node.name or not shares_peer_url(other, found):
         return False
     shares_host = not set(map(hostname_of, other.peer_urls)).isdisjoint(map(hostname_of, node.peer_urls))
     return shares_host or found.is_running
@@ -225,7 +226,7 @@ def _with_local_server(sources: SurveyInputs, nodes: Sequence[Node]) -> list[Nod
                 continue
             if not shares_network(host, server):
                 break
-            listed = next((node for node in nodes if set(node.peer_urls).intersection(server.peer_urls)), None)
+            listed = next((node for node in nodes if shares_peer_url(node, server)), None)
             if listed is not None and listed.host is None and not listed.serves:
                 local = _with_server(listed, host, server, is_running=installed.is_running)
                 return [local if node is listed else node for node in nodes]
@@ -315,7 +316,7 @@ def _member_of(facts: Facts, node: Node) -> Server | None:
 
     The list of a cluster that has never formed comes from one member's settings, and may have other names.
     """
-    by_url = (member for member in facts.members if set(member.peer_urls).intersection(node.peer_urls))
+    by_url = (member for member in facts.members if shares_peer_url(member, node))
     return next((member for member in facts.members if member.name == node.name), next(by_url, None))
 
 

@@ -16,6 +16,7 @@ from typing import Final
 
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.probing import why_unreachable
@@ -53,18 +54,10 @@ def removed_by_force(
         return Unknown(why_unreachable(error))
     if (started_at := metrics.value("process_start_time_seconds")) is None:
         return Unknown("no process_start_time_seconds")
-    return _still_absent(before, current) if started_at > recorded_at else []  # the flag takes effect only at a start
-
-
-def _still_absent(before: Membership, current: Membership) -> list[KnownMember]:
-    """List the earlier members that have not returned. One that returns has a new ID, but its name or peer URL."""
-    current_urls = {url for member in current.members for url in member.peer_urls}
-    removed = []
-    for member in before.members:
-        has_returned = member.name in current.names or current_urls.intersection(member.peer_urls)
-        if member.peer_urls and not has_returned:
-            removed.append(member)
-    return removed
+    if started_at <= recorded_at:
+        return []  # the flag takes effect only at a start
+    # A member that has returned has a new ID, but its name or peer URL.
+    return [member for member in before.members if member.peer_urls and not is_among(member, current.members)]
 
 
 def _last_removal(recorded: Sequence[Membership], current: Membership) -> tuple[Membership, Membership] | None:

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -27,7 +28,6 @@ from balsad.balsadm.output.report import Detail
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
-from balsad.balsadm.survey.member_search.roster_evidence import is_among
 from balsad.balsadm.texts import Note
 
 # ---- 1. which members?
@@ -63,7 +63,7 @@ def _possible_members(roster: Roster) -> list[KnownMember]:
 
 def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
     """Find the member with this name or hexadecimal ID. Raises Problem unless there is exactly one."""
-    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
+    matches = [member for member in members if member.is_called(name)]
     if not matches:
         raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
     if len(matches) > 1:

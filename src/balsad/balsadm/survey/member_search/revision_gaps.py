@@ -38,7 +38,7 @@ def with_revision_gaps(facts: Facts, session: ClusterSession, members: Sequence[
     lowest = min(serving, key=lambda member: member.revision)
     probe = probe_endpoint(session.client, lowest.member, lowest.endpoint, lowest.cluster_id, PROBE_TIMEOUT_S)
     again = session.call(probe)
-    if again.status is None or not again.probe.served:
+    if again.status is None or not again.served:
         unread = Unread(source="hashes", about=lowest.name, reason=again.error or "timed out")
         return replace(facts, unread=(*facts.unread, unread))
     return judge_gap(facts, lowest.name, again.status.header.revision)

@@ -22,6 +22,7 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -29,7 +30,6 @@ from balsad.balsadm.survey.member_files.histories import covers_every_quorum, ma
 from balsad.balsadm.survey.member_search.roster_evidence import (
     FoundData,
     RosterEvidence,
-    is_among,
     newest_list,
     only_named,
     tied_cluster_id,

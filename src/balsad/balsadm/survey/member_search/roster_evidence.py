@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -128,16 +129,6 @@ class RosterEvidence:
 
 def has_endpoint(member: KnownMember, endpoint: str) -> bool:
     return address_of(endpoint) in map(address_of, member.client_urls)
-
-
-def is_among(member: KnownMember, others: Iterable[KnownMember]) -> bool:
-    """Whether one of the others has this member's name or peer URL. IDs change when a member is replaced."""
-    for other in others:
-        has_same_name = bool(member.name) and member.name == other.name
-        shares_peer_url = any(url in other.peer_urls for url in member.peer_urls)
-        if has_same_name or shares_peer_url:
-            return True
-    return False
 
 
 def only_named(members: Iterable[KnownMember]) -> tuple[KnownMember, ...]:

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify, shares_peer_url
 from balsad.balsadm.cluster.server_reports import ServerReport
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import (
@@ -44,7 +44,7 @@ def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequenc
             second_cluster = _as_second_cluster(report, facts)
             second_clusters[second_cluster.name] = second_cluster
         if (displaced := _displaced_member(report, facts)) is not None:
-            foreign_server = ForeignServer(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
+            foreign_server = ForeignServer(name=report.own_entry.name, cluster_id=report.cluster_id)
             members[facts.members.index(displaced)] = replace(displaced, foreign_server=foreign_server)
     for earlier in facts.second_clusters:  # those that were found earlier stay as they are
         second_clusters[earlier.name] = earlier
@@ -81,7 +81,7 @@ def _as_second_cluster(report: ServerReport, facts: Facts) -> SecondCluster:
     return SecondCluster(
         name=named.name if named is not None else report.own_entry.name or report.endpoint,
         endpoint=report.endpoint,
-        cluster_id=f"{report.id.cluster_id:x}",
+        cluster_id=report.cluster_id,
         revision=report.revision,
         is_apart=is_clone or not _shares_address(report, facts),
         is_clone=is_clone,
@@ -112,7 +112,7 @@ def _displaced_member(report: ServerReport, facts: Facts) -> Server | None:
     """Find the nameless member whose peer URL this server uses for another cluster."""
     if _is_other_cluster(report, facts):
         for member in facts.members:
-            if member.health is Health.UNSTARTED and set(member.peer_urls).intersection(report.own_entry.peerURLs):
+            if member.health is Health.UNSTARTED and shares_peer_url(member, report.own_entry):
                 return member
     return None
 
@@ -126,7 +126,7 @@ def _is_clone(report: ServerReport, facts: Facts) -> bool:
         return False
     for member in facts.members:
         if member.is_alive and _identify_as(report, member) is Occupant.MEMBER:
-            return set(member.client_urls).isdisjoint(report.own_entry.clientURLs)
+            return set(member.client_urls).isdisjoint(report.own_entry.client_urls)
     return False
 
 
@@ -134,5 +134,5 @@ def _has_split_off(report: ServerReport, facts: Facts) -> bool:
     """Whether the server has a leader and a member list of its own. --force-new-cluster keeps the cluster ID."""
     our_leaders = {member.leader_id for member in facts.members if member.is_alive and member.leader_id}
     has_other_leader = bool(report.leader_id) and bool(our_leaders - {report.leader_id})
-    their_ids = {f"{member.ID:x}" for member in report.members}
+    their_ids = {member.id for member in report.members}
     return has_other_leader and their_ids != {member.id for member in facts.members}

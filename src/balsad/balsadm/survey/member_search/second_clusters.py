@@ -66,7 +66,7 @@ def _with_unexplained_endpoints(
         result = results[url]
         if isinstance(result, ServerReport):
             if result.id not in second_cluster_ids:
-                cluster_ids[url] = f"{result.id.cluster_id:x}"
+                cluster_ids[url] = result.cluster_id
         elif are_given_by_operator:
             unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))
     return replace(facts, foreign_endpoints=cluster_ids, unread=tuple(unread))

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, as_listed
 from balsad.balsadm.cluster.members import MemberStatus, probe_members
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
@@ -21,7 +21,6 @@ from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
 from balsad.balsadm.survey.readings.cluster import (
     address,
 )
-from balsad.client.messages import Member
 
 
 def find_members(sources: SurveyInputs, depth: Depth, gone: Collection[str] = ()) -> Membership:
@@ -62,7 +61,7 @@ def probe_known(
     entries = []
     for number, member in enumerate(known.members, 1):
         # Verdicts are kept by ID, and settings have none. No real ID is negative.
-        entries.append(_as_list_entry(_with_endpoint(member, session.connection.endpoints), substitute_id=-number))
+        entries.append(as_listed(_with_endpoint(member, session.connection.endpoints), substitute_id=-number))
     cluster_id = int(known.cluster_id or "0", 16)
     statuses = session.call(probe_members(session.client, entries, cluster_id, session.timeout_s))
 
@@ -90,16 +89,6 @@ def _host_of(url: str) -> str:
     return address(url).rpartition(":")[0]
 
 
-def _as_list_entry(member: KnownMember, substitute_id: int = 0) -> Member:
-    return Member(
-        ID=int(member.id, 16) if member.id else substitute_id,
-        name=member.name,
-        peerURLs=list(member.peer_urls),
-        clientURLs=list(member.client_urls),
-        isLearner=member.is_learner,
-    )
-
-
 def recorded_members(sources: SurveyInputs, error: str) -> list[MemberStatus]:
     """List the recorded members, each with this error in place of a status. The web UI starts with them."""
     if not sources.session.recorded:
@@ -107,5 +96,5 @@ def recorded_members(sources: SurveyInputs, error: str) -> list[MemberStatus]:
     statuses = []
     for member in sources.session.recorded[-1].members:
         endpoint = routes.member_urls(member.client_urls)[0] if member.client_urls else ""
-        statuses.append(MemberStatus(_as_list_entry(member), endpoint=endpoint, error=error))
+        statuses.append(MemberStatus(as_listed(member), endpoint=endpoint, error=error))
     return statuses

@@ -21,6 +21,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.identity import is_among, is_same_server
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_origin import SettledRecord
@@ -29,7 +30,7 @@ from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.local_clusters import find_installed
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer
-from balsad.balsadm.hosts.rebuild_record import RebuildRecord, agreed_record, is_same_server
+from balsad.balsadm.hosts.rebuild_record import RebuildRecord, agreed_record
 from balsad.balsadm.hosts.repair_lock import LockState
 from balsad.balsadm.hosts.retirement import HostRecords, read_records
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
@@ -38,7 +39,7 @@ from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
-from balsad.balsadm.survey.readings.cluster import Facts, OpenRepair, Server, Unread
+from balsad.balsadm.survey.readings.cluster import Facts, OpenRepair, Unread
 from balsad.balsadm.survey.readings.rebuild import (
     RetiredBecause,
     RetiredServer,
@@ -95,7 +96,7 @@ def with_waiting_members(sources: SurveyInputs, facts: Facts, depth: Depth) -> F
     local = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
     listed = []
     if facts.may_be_rebuilt:  # a member's revision is as high as those at which a rebuild starts
-        listed = on_all(facts.members, lambda member: read_server(session, _known(member), member.installation))
+        listed = on_all(facts.members, lambda member: read_server(session, member, member.installation))
     record = agreed_record((server.records.rebuild for server in (*listed, *local)), _cluster_id(facts))
     facts = replace(facts, has_rebuild_record=record is not None)
     if record is not None:
@@ -112,14 +113,10 @@ def _unpromoted_learners(session: ClusterSession, facts: Facts) -> tuple[str, ..
     names = []
     for member in facts.members:
         if member.is_learner and member.is_alive and member.has_name and member.name not in facts.waiting_names:
-            settled = read_server(session, _known(member), member.installation).records.settled
+            settled = read_server(session, member, member.installation).records.settled
             if settled is not None and settled.is_voter:
                 names.append(member.name)
     return tuple(names)
-
-
-def _known(member: Server) -> KnownMember:
-    return KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
 
 
 def _cluster_id(facts: Facts) -> str:
@@ -154,13 +151,13 @@ def _with_unfinished(
         old for known in sources.session.recorded if known.cluster_id == record.cluster_id for old in known.members
     ]
     # Take the planned members, without those that any recorded member list has had as voters, or that are voters now.
-    non_voters = record.after_joins(recorded_members).missing_from(map(_known, facts.voters))
+    non_voters = record.after_joins(recorded_members).missing_from(facts.voters)
     waiting = []
     for member, server in zip(non_voters, on_all(non_voters, examine), strict=True):
         if server is not None and server.records.retirement is not None and server.records.retirement.is_removed:
             continue
         # It is no voter, so an entry in the member list can only be that of a learner.
-        learner = next((other.name for other in facts.members if is_same_server(member, _known(other))), "")
+        learner = next((other.name for other in facts.members if is_same_server(member, other)), "")
         if server is not None and not learner and _has_joined_and_left(server, record):
             continue
         host = _state_of_host(server, record, is_listed=bool(learner))
@@ -270,19 +267,14 @@ def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[Known
         servers = [KnownMember(name=detected.member, peer_urls=detected.peer_urls)]
     else:
         # The cluster was not found through a local server. Search the installed ones for a present or past peer URL.
-        known = [*map(_known, facts.members), *(old for record in session.recorded for old in record.members)]
+        known = [*facts.members, *(old for record in session.recorded for old in record.members)]
         peer_urls = {url for member in known for url in member.peer_urls}
         servers = []
         with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
             for installed in find_installed():
                 if peer_urls.intersection([*installed.peer_urls, *(url for _, url in installed.initial_peers)]):
                     servers.append(KnownMember(name=installed.name, peer_urls=installed.peer_urls))
-    members = list(map(_known, facts.members))
-    return [
-        server
-        for server in servers
-        if server.peer_urls and not any(is_same_server(server, member) for member in members)
-    ]
+    return [server for server in servers if server.peer_urls and not is_among(server, facts.members)]
 
 
 def _with_local_server(sources: SurveyInputs, facts: Facts, local: Sequence[ServerRecords]) -> Facts:

@@ -22,6 +22,7 @@ from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, ClusterState, Health
 from balsad.balsadm.survey.readings.copies import DataCopy
@@ -37,7 +38,6 @@ from balsad.balsadm.survey.readings.rebuild import RetiredServer, UnfinishedRebu
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.protection.health import BackupHealth
-    from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.cluster.progress_record import Setback
     from balsad.balsadm.hosts.model.installation import Installation
@@ -50,14 +50,12 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Server:
-    """All that a survey knows about one member: its entry in the list, its verdict, its status and its host."""
+class Server(KnownMember):
+    """A member's entry in the list, with all that a survey knows about it: its verdict, its status and its host.
 
-    name: str
-    id: str
-    client_urls: tuple[str, ...] = ()
-    peer_urls: tuple[str, ...] = ()
-    is_learner: bool = False
+    It is never stored. A journal or a record takes a plain `KnownMember`.
+    """
+
     error: str = ""
     start: str = ""
     """The command that starts it, or restarts it if it runs; empty if its service manager is unknown."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from balsad.balsadm.cluster.identity import shares_peer_url
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.corrections import Correction
@@ -81,8 +82,7 @@ def _started(case: Case) -> tuple[str, ...]:
 
 def _member_of(facts: Facts, correction: Correction) -> str:
     """The name under which the survey lists a corrected member, which is its ID until it has joined."""
-    urls = set(correction.host.peer_urls)
-    return next((member.name for member in facts.members if urls.intersection(member.peer_urls)), correction.name)
+    return next((member.name for member in facts.members if shares_peer_url(member, correction.host)), correction.name)
 
 
 def _has_data(member: Server) -> bool:

@@ -26,6 +26,7 @@ from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, quorum_of
@@ -43,7 +44,7 @@ from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
-from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
+from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
 from balsad.balsadm.survey.table.actions import MoveToAddress
 

@@ -20,6 +20,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.session import ClusterSession
@@ -28,7 +29,7 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.member_search.roster_evidence import is_among, only_named
+from balsad.balsadm.survey.member_search.roster_evidence import only_named
 
 
 def refuse_second_cluster(
@@ -63,7 +64,7 @@ def refuse_second_cluster(
         # Skip the servers that the plan deals with, and those without a leader if the planner's list is confirmed.
         if _is_in_plan(report, installations, gone) or not (report.leader_id or may_lack_members):
             continue
-        if _lists_any_host(report, hosts) or f"{report.id.member_id:x}" in related_ids:
+        if _lists_any_host(report, hosts) or report.member_id in related_ids:
             raise _refusal(url)
 
 
@@ -152,7 +153,7 @@ def _client_urls(members: Iterable[KnownMember], hosts: Sequence[MemberHost]) ->
 def _is_in_plan(report: ServerReport, installations: Sequence[Installation], gone: Sequence[KnownMember]) -> bool:
     """Whether the plan stops this server, or has declared it gone."""
     entry = report.own_entry
-    urls = {*entry.peerURLs, *entry.clientURLs}
+    urls = {*entry.peer_urls, *entry.client_urls}
     for installation in installations:
         host = installation.host
         # A running server of this name on a planned host counts, even if it reports other URLs than the plan has.
