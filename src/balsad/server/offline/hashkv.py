@@ -9,10 +9,13 @@ from dataclasses import dataclass
 
 from balsad.base.checksum import crc32c
 from balsad.server.env.protocols import Disk
-from balsad.server.mvcc.hash import EMPTY_HASH
+from balsad.server.mvcc.hash import EMPTY_HASH, HashJob
+from balsad.server.mvcc.key_index import KeyIndex
+from balsad.server.mvcc.protocols import NoLeases
 from balsad.server.mvcc.revision import KEY_BUCKET, ROW_KEY_SIZE
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_file import open_view, store_revision
-from balsad.server.offline.db_store import open_store
+from balsad.server.offline.db_store import FileBuckets, open_store
 from balsad.server.storage.schema import encode_revision
 
 
@@ -33,6 +36,20 @@ def hashkv(path: str, rev: int = 0, disk: Disk | None = None) -> HashKv:
     with open_store(path, disk) as store:
         result = store.hash_by_revision(rev)
         return HashKv(hash=result.hash, hash_revision=result.revision, compact_revision=result.compact_revision)
+
+
+def hash_after_compaction(path: str, index: KeyIndex, revision: int, compacted: int, disk: Disk | None = None) -> int:
+    """The hash at `revision` of a member that has the file's writes, and has compacted them at `compacted`.
+
+    `index` is the file's, and is not changed. Raises: OpsError.
+    """
+    with open_view(path, disk) as view:
+        store = Store(FileBuckets(path, view), leases=NoLeases())
+        store.index = index
+        job = HashJob(store, revision, of_compaction_after=compacted)
+        while not job.step():
+            pass
+        return job.result.hash
 
 
 def hash_of_compacted(path: str, disk: Disk | None = None) -> int:

@@ -42,7 +42,7 @@ _ENTRY: Final = struct.Struct("<qqq?6s")
 """31 bytes, which fill the 64 that Python allocates for them."""
 _pack_hash: Final = struct.Struct("<q").pack
 _MOD_REVISION: Final = struct.Struct("<8xq").unpack_from
-_SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
+SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
 
 
 class Entry(NamedTuple):
@@ -81,7 +81,7 @@ def _unpack(packed: bytes) -> Entry:
 
 def kubernetes_roots(keys: Iterable[bytes]) -> tuple[str, ...]:
     """The --etcd-prefix of each Kubernetes API server. Each creates the namespace kube-system below its own."""
-    roots = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys if key.endswith(_SYSTEM_NAMESPACE))
+    roots = (key.removesuffix(SYSTEM_NAMESPACE) for key in keys if key.endswith(SYSTEM_NAMESPACE))
     return tuple(sorted(root.decode(errors="replace") for root in roots))
 
 
@@ -126,6 +126,16 @@ class Changes(NamedTuple):
         return cls(base, result, absent, differing)
 
 
+class Omitted(NamedTuple):
+    """The entries that both sides of a comparison leave out, because they are proven to be identical.
+
+    No key of theirs ends with SYSTEM_NAMESPACE.
+    """
+
+    key_count: int = 0
+    mod_revisions: Sequence[int] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class KeySet:
     """All keys of a cluster or a copy at one revision."""
@@ -141,6 +151,12 @@ class KeySet:
     """The earlier writes that its file still has; None if they are not known."""
     changes: Changes | None = field(default=None, compare=False, repr=False)
     """How `entries` differ from those of another set, if their reader has found that out."""
+    omitted: Omitted = field(default=Omitted(), repr=False)
+    """The keys that `entries` lacks. If there are any, the set is of use only for `compare`."""
+
+    @property
+    def key_count(self) -> int:
+        return len(self.entries) + self.omitted.key_count
 
     def digest(self) -> int:
         """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
@@ -220,6 +236,7 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
 
     `unshared` has revisions at which the two are already known to differ.
     """
+    assert ours.omitted == theirs.omitted
     # Only the identical entries and the totals need all keys. The other rules see the entries that differ.
     all_ours, all_theirs = ours, theirs
     ours, theirs = _only_differences(all_ours, all_theirs)
@@ -228,9 +245,10 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
     bounds = [revision - 1 for revision in (*unshared, *refuted)]
     limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
     identical = {_MOD_REVISION(packed)[0] for key, packed in all_ours.entries.items() if key not in ours.entries}
-    key_count = max(len(all_ours.entries), len(all_theirs.entries))
-    common = _common_revision(ours, theirs, limit, chain(identical, once_identical), key_count)
-    our_namespaces = [key for key in all_ours.entries if key.endswith(_SYSTEM_NAMESPACE)]
+    key_count = max(all_ours.key_count, all_theirs.key_count)
+    agreeing = chain(identical, ours.omitted.mod_revisions, once_identical)
+    common = _common_revision(ours, theirs, limit, agreeing, key_count)
+    our_namespaces = [key for key in all_ours.entries if key.endswith(SYSTEM_NAMESPACE)]
     their_keys = chain(filter(all_theirs.entries.__contains__, our_namespaces), theirs.entries)
     our_roots, their_roots = kubernetes_roots(our_namespaces), kubernetes_roots(set(their_keys))
     if common is not None and our_roots and their_roots and _precedes_kubernetes(common, all_ours, all_theirs):
@@ -239,8 +257,8 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
-    our_side = replace(our_side, key_count=len(all_ours.entries), kubernetes_roots=our_roots)
-    their_side = replace(their_side, key_count=len(all_theirs.entries), kubernetes_roots=their_roots)
+    our_side = replace(our_side, key_count=all_ours.key_count, kubernetes_roots=our_roots)
+    their_side = replace(their_side, key_count=all_theirs.key_count, kubernetes_roots=their_roots)
     leased = {*our_side.leased, *their_side.leased}
     for key in (*conflicts, *our_side.deleted, *their_side.deleted):
         if all(entry is None or entry.is_leased for entry in (ours.entry(key), theirs.entry(key))):
@@ -376,7 +394,7 @@ def _precedes_kubernetes(revision: int, ours: KeySet, theirs: KeySet) -> bool:
 
     The first writes of an API server, such as its empty range of node ports, can be identical in any two.
     """
-    namespaces = [key for key in ours.entries if key.endswith(_SYSTEM_NAMESPACE) and key in theirs.entries]
+    namespaces = [key for key in ours.entries if key.endswith(SYSTEM_NAMESPACE) and key in theirs.entries]
     creations = [_unpack(side.entries[key]).create_revision for side in (ours, theirs) for key in namespaces]
     return bool(creations) and revision < min(creations)
 

@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from array import array
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from itertools import compress, repeat
-from operator import attrgetter, ne
+from operator import attrgetter, ne, not_
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import EncodedScan
-from balsad.balsadm.history.comparing.comparison import Changes, KeySet, Past, pack_entries
+from balsad.balsadm.history.comparing.comparison import SYSTEM_NAMESPACE, Changes, KeySet, Omitted, Past, pack_entries
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.output.progress import stage
 from balsad.client.client import Client
 from balsad.errors import CompactedError, PermissionDeniedError, UserEmptyError
+from balsad.server.mvcc.key_value import key_of
 from balsad.server.offline.db_file import compacted_revision, open_view, store_revision
-from balsad.server.offline.db_rows import read_rows
+from balsad.server.offline.db_rows import Rows, read_rows
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -38,12 +40,19 @@ _DECODED_KEYS_MAX: Final = 500
 _FIELDS: Final = attrgetter("key", "create_revision", "mod_revision", "version", "lease", "value")
 
 
-def read_file_keys(path: str) -> KeySet:
-    """The keys of a plain db file. `sources.opened_source` makes one of any copy. Raises Problem, OSError."""
+def read_file_keys(path: str, only: Set[bytes] | None = None) -> KeySet:
+    """The keys of a plain db file. `sources.opened_source` makes one of any copy. Raises Problem, OSError.
+
+    With `only`, the other keys become `Omitted`. The file must then be compacted, so that no key has two puts.
+    """
     progress = stage("progress.source-keys", os.path.getsize(path))
     try:
         with progress as advance, reading(path), open_view(path, ScanDisk(advance)) as view:
-            return _read_view(view)
+            if only is None:
+                return _read_view(view, read_rows(view))
+            selection = _Selection(only)
+            keys = _read_view(view, selection.filter(read_rows(view)))
+            return replace(keys, omitted=Omitted(selection.omitted_count, selection.omitted_revisions))
     except (DecodeError, ValueError) as error:
         raise Problem("no-db-file", code=USAGE, path=path, reason=str(error)) from error
 
@@ -54,10 +63,36 @@ def _decode(kvs: Sequence[bytes]) -> tuple[Sequence[bytes], list[bytes]]:
     return keys, pack_entries(*fields)
 
 
-def _read_view(view: View) -> KeySet:
+class _Selection:
+    """Selects the puts of some keys and of kube-system, and counts the other puts."""
+
+    def __init__(self, keys: Set[bytes]) -> None:
+        self._keys = keys
+        self.omitted_count = 0
+        self.omitted_revisions = array("q")
+
+    def filter(self, groups: Iterable[Rows]) -> Iterator[Rows]:
+        for revisions, kvs, tombstones in groups:
+            if tombstones:  # a compaction keeps those of its own revision
+                is_put = [True] * len(kvs)
+                for at in tombstones:
+                    is_put[at] = False
+                revisions, kvs = list(compress(revisions, is_put)), list(compress(kvs, is_put))
+            # A KeyValue begins with a tag and the size of its key, which usually takes one byte.
+            keys = [kv[2 : 2 + kv[1]] if kv[1] < 128 else key_of(kv) for kv in kvs]
+            is_selected = list(map(self._keys.__contains__, keys))
+            if SYSTEM_NAMESPACE in b"".join(keys):
+                is_selected = [key in self._keys or key.endswith(SYSTEM_NAMESPACE) for key in keys]
+            self.omitted_count += is_selected.count(False)
+            self.omitted_revisions.extend(set(compress(revisions, map(not_, is_selected))))
+            if any(is_selected):
+                yield Rows(list(compress(revisions, is_selected)), list(compress(kvs, is_selected)), ())
+
+
+def _read_view(view: View, groups: Iterable[Rows]) -> KeySet:
     entries: dict[bytes, bytes] = {}
     last_write, past = 1, Past(compacted_revision(view))
-    for rows in read_rows(view):
+    for rows in groups:
         keys, packed = _decode(rows.kvs)
         last_write = rows.revisions[-1]
         if not rows.tombstones:
@@ -103,8 +138,11 @@ async def read_live_keys(
     """
     known = {} if similar is None else similar.entries
     keys = await _read_uncompacted(client, revision, known, serializable=not has_quorum)
-    if not has_quorum:
-        return keys
+    return await with_auth_and_leases(client, keys) if has_quorum else keys
+
+
+async def with_auth_and_leases(client: Client, keys: KeySet) -> KeySet:
+    """Add the present users, roles and leases of a member that has a quorum. Raises RequestError."""
     # What this user may not list stays unknown. Users and roles need root, so they come last.
     with suppress(PermissionDeniedError, UserEmptyError):
         keys = replace(keys, leases=await read_lease_ids(client))

@@ -45,7 +45,7 @@ from balsad.balsadm.hosts.rounds import Reader, in_one_round
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.reading import HostReadings, reading_hosts
-from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
+from balsad.balsadm.operations.engine.displaced_keys import ReadDiffering, compare_displaced, read_cluster_keys
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Item, NextStep
 from balsad.balsadm.output.reporter import Reporter
@@ -80,6 +80,7 @@ class Displacement:
     """Receives those of `hosts` that still have their old data, and its positions."""
     kept_keys: Callable[[int], KeySet]
     """Reads the newest keys. Given a revision other than 0, a running cluster returns the keys that it had then."""
+    differing_keys: ReadDiffering = lambda _endpoint: None
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
@@ -312,8 +313,9 @@ class DataGate:
             serving = []  # If it accepts a write before its stop, that is refused as unannounced.
         keys = self._announced.keys
         if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
+            read_all, read_differing = displacement.kept_keys, displacement.differing_keys
             keys, self._unread, self._digests = compare_displaced(
-                self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
+                self._cluster, self._output, kept, read_all, hosts, positions, serving, read_differing
             )
             keys = with_earlier_losses(keys, self._announced.keys, names)
         # `ComparedKept` corrects the estimate from the logs with the comparison of the keys.

@@ -8,7 +8,8 @@ relation to each position from logs and samples:
     kept.is_source(position)              the surviving data is made from this member's
     kept.may_have_left_behind(position)   the cluster may have dropped the member by force, without its last writes
 
-This module checks those estimates by comparing all keys. In a `Comparison`, `theirs` is the member.
+This module checks those estimates by comparing all keys, or those that are not proven to be identical. In a
+`Comparison`, `theirs` is the member.
 """
 
 from __future__ import annotations
@@ -37,6 +38,9 @@ from balsad.balsadm.texts import Note
 from balsad.base.go.errors import reason
 from balsad.errors import CompactedError, RequestError
 
+ReadDiffering = Callable[[str], tuple[KeySet, KeySet] | None]
+"""Reads the kept keys and those at an endpoint, without the ones that are proven identical; None without a proof."""
+
 
 def compare_displaced(
     cluster: ClusterClient,
@@ -46,6 +50,7 @@ def compare_displaced(
     hosts: Sequence[MemberHost],
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
+    read_differing: ReadDiffering = lambda _endpoint: None,
 ) -> tuple[tuple[KeyLoss, ...], list[str], dict[str, int]]:
     """Return the lost keys, the members whose keys could not be read, and the digests of the data that can be merged.
 
@@ -64,7 +69,8 @@ def compare_displaced(
     # Select the running members that really serve reads. A process that runs beside a majority need not have joined
     # it, and then was not covered by the hashes.
     answering = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
-    for group in groups_to_compare(kept, positions, answering, hashes_differ=may_diverge):
+    groups = groups_to_compare(kept, positions, answering, hashes_differ=may_diverge)
+    for group in groups:
         # The first member of a group has all writes of the others, so only its keys are read.
         first, host = group[0], host_of[group[0].name]
         # If the member may have writes of its own, the uncommitted entries of its log must be read too.
@@ -72,10 +78,16 @@ def compare_displaced(
         needs_log = kept.lacks(first) is not None or is_uncertain
         output.status("copy.compares", name=first.name)
         try:
+            # Prefer the API. A position `is_reported` if the member runs and its files cannot be read.
+            uses_api, keys = first in answering or first.is_reported, None
+            # Several groups are read in full, because their digests must be comparable.
+            if isinstance(kept, KeptSnapshot) and uses_api and len(groups) == 1:
+                urls = cluster.serving(host.client_urls)
+                unchanging, keys = (read_differing(urls[0]) if urls else None) or (None, None)
             if isinstance(kept, KeptSnapshot) and unchanging is None:
                 unchanging = read_kept_keys(0)
-            # Prefer the API. A position `is_reported` if the member runs and its files cannot be read.
-            keys = _read_if_running(cluster, host, unchanging) if first in answering or first.is_reported else None
+            if keys is None and uses_api:
+                keys = _read_if_running(cluster, host, unchanging)
             if keys is None:
                 keys = _read_files(host, first, with_uncommitted=needs_log)
             # Other kept keys are read second, so that a running cluster is not behind.

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.base.state_dir import is_scratch_file
+from balsad.balsadm.history.comparing.comparison import KeySet
 from balsad.balsadm.history.opening.data_dir import data_dir_of
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.history.opening.verifier import compact_source, index_source, require_quota
@@ -25,6 +26,7 @@ from balsad.balsadm.operations.member_data.archives import NEW_DB
 from balsad.balsadm.operations.member_data.db_metadata import revision_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.root_access import has_root_role
+from balsad.balsadm.operations.rebuild.sources.ancestry import hash_source, read_differing_keys, save_ancestry
 from balsad.balsadm.operations.rebuild.sources.interface import (
     RebuildSource,
     Workspace,
@@ -87,6 +89,9 @@ class FileSource(RebuildSource[SourceFile]):
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         return KeptSnapshot(self.plan.mark, positions)
 
+    def read_differing_keys(self, endpoint: str) -> tuple[KeySet, KeySet] | None:
+        return read_differing_keys(self._work.cluster, self._journal, endpoint)
+
     def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
         return self._work.v2.losses(hosts, positions, read_kept(self._journal.directory), source_log=None)
 
@@ -111,7 +116,11 @@ def make_from_file(plan: ClusterPlan, source: SourceFile, work: Workspace) -> Cl
     v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
     if source.way_back is not None:
         source = replace(source, way_back=replace(source.way_back, has_v2_api=supports_v2(plan.former_version)))
+    source_hash = None
+    if source.index is not None and source.way_back is not None and source.way_back.cluster is not None:
+        source_hash = hash_source(source.way_back.cluster, source.path, plan.mark.revision, source.index)
     work.applied = applied = make_db(source, db, v2, quota_of(plan))
+    save_ancestry(work.journal, source_hash, applied.edited_keys)
     plan = replace(plan, has_closed_election=applied.has_closed_election)
     if applied.is_edited:
         plan = replace(plan, source_mark=replace(plan.mark, is_edited=True))

@@ -171,6 +171,10 @@ class RebuildSource(ABC, Generic[Found]):
         # The new db has a raised revision, which would make it seem ahead of every member.
         return replace(read_file_keys(self._journal.path(NEW_DB)), revision=self.plan.mark.revision)
 
+    def read_differing_keys(self, endpoint: str) -> tuple[KeySet, KeySet] | None:
+        """Read the source's keys and a serving member's, without the identical ones; None if all must be read."""
+        return None
+
     @abstractmethod
     def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
         """Return the members that have keys of the v2 API which the new cluster does not get."""

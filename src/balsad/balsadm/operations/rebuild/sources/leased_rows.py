@@ -139,5 +139,7 @@ def _rows(view: View) -> Iterator[tuple[bytes, KeyValue]]:
 
 def _mentions(view: View, text: bytes) -> bool:
     """Search the rows without decoding them."""
-    batches = view.batches(schema.KEY)
+    # The pages of a run also have unused bytes, so a match in them is checked. A run of large rows has no `data`.
+    runs = FileBuckets("", view).runs(schema.KEY, 0) or ()
+    batches = (batch for run in runs if not run.data or text in run.data for batch in run.batches())
     return any(data.find(text, at, at + sum(keys) + sum(values)) >= 0 for data, at, keys, values in batches)

@@ -85,6 +85,8 @@ class Applied:
     key_count_change: int = 0
     is_edited: bool = False
     """Whether any key is removed, replaced or added."""
+    edited_keys: Collection[bytes] = ()
+    """All keys that may be."""
     auth: StoredAuth | None = None
     """The users that have replaced the source's."""
     has_closed_election: bool = False
@@ -180,6 +182,7 @@ def apply_rules(way: WayBack, db: DbFile, v2: V2State) -> Applied:
         added=list(edits.added.values()),
         key_count_change=len(edits.added) - removed_count,
         is_edited=bool(removed_count or edits.added),
+        edited_keys=removed_keys,
         auth=auth,
         has_closed_election=bool(closed),
         kept=KeptHolders(way.time_s, compared, unchanged, judged_v2.unchanged),

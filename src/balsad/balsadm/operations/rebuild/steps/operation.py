@@ -56,6 +56,7 @@ from balsad.balsadm.operations.rebuild.refusals.gone_hosts import GoneHasWrites,
 from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.operations.rebuild.result.outcome import describe_outcome, serving_alone
 from balsad.balsadm.operations.rebuild.root_access import require_serving_without_login
+from balsad.balsadm.operations.rebuild.sources.ancestry import ANCESTRY
 from balsad.balsadm.operations.rebuild.sources.interface import RebuildSource, Workspace
 from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, KeptHolders, require_kept_holders
 from balsad.balsadm.operations.rebuild.sources.kinds import source_of
@@ -150,6 +151,7 @@ class NewCluster(Operation[ClusterPlan]):
             hosts=self.plan.hosts,
             kept=lambda hosts, positions: self._source.describe(hosts, positions),
             kept_keys=lambda _revision: self._source.read_keys(),
+            differing_keys=lambda endpoint: self._source.read_differing_keys(endpoint),
             absent=absent,
             stops_cluster=True,
             reason=Retirement(rebuild=self.plan.record),
@@ -307,7 +309,7 @@ class NewCluster(Operation[ClusterPlan]):
         else:
             cluster_id = f"{self._await_serving(RebuildStep.COMPARE, self.plan.members)[0].cluster_id:x}"
         archives = map(archive_name, self.plan.members)
-        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, HOLDERS, RECORD_NAME, program.ARCHIVE, *archives)
+        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, HOLDERS, ANCESTRY, RECORD_NAME, program.ARCHIVE, *archives)
         return replace(self.plan, reported_cluster_id=cluster_id)
 
 
