@@ -20,6 +20,7 @@ import shutil
 import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from contextvars import copy_context
 from dataclasses import replace
 from functools import lru_cache
@@ -161,7 +162,7 @@ def _try_patch(plan: ClusterPlan, work: Workspace, way_back: WayBack | None) -> 
         with (
             tempfile.TemporaryDirectory(dir=directory) as scratch,
             tempfile.TemporaryFile(dir=scratch) as puts_file,
-            ThreadPoolExecutor(2) as pool,
+            ThreadPoolExecutor(3) as pool,
         ):
             return _make_patch(plan, work, way_back, scratch, pool, LoggedPuts(puts_file))
     except (NotIntactError, OpsError, UnreadableDb, HostFailed):
@@ -179,8 +180,8 @@ def _make_patch(
 ) -> ClusterPlan:
     """Apply the survivor's log to its db, and write the changed pages as the patch. Returns the updated plan.
 
-    Meanwhile, `pool` reads the v2 keys and collects the log's puts in `puts`, against which the db's values are
-    checked. Raises NotIntactError if the files are damaged or change.
+    Meanwhile, `pool` copies the log, reads the v2 keys and collects the log's puts in `puts`, against which the db's
+    values are checked. Raises NotIntactError if the files are damaged or change.
     """
     directory = work.journal.directory
     host, copy = plan.host_of(plan.survivor), os.path.join(directory, COPY)
@@ -190,7 +191,7 @@ def _make_patch(
     on_all(plan.joining_hosts, lambda other: HostWork(other, plan.stamp).require_space(found.size_bytes))
     v2 = pool.submit(copy_context().run, _read_v2_keys, plan, host, found.series, scratch)  # mostly work of the host
     logged = pool.submit(copy_context().run, _read_puts, host, puts)
-    position = _fetch_log(host, found.state, copy)
+    fetched = pool.submit(copy_context().run, _fetch_log, host, found.state, copy)
 
     rows: list[bytes] = []
 
@@ -198,10 +199,10 @@ def _make_patch(
         if way_back is not None:
             rows.extend(rows_in_index(store))
 
-    with (
-        readable_db(host, scratch) as db,
-        applied_log(db, DataDir(copy).wal, scratch, logged.result, find_rows) as applied,
-    ):
+    with ExitStack() as files:
+        db = files.enter_context(readable_db(host, scratch))
+        position = fetched.result()
+        applied = files.enter_context(applied_log(db, DataDir(copy).wal, scratch, logged.result, find_rows))
         plan = with_source_described(plan, applied.disk.path, applied.disk)
         patched = PatchedDb(applied.disk, found.head)
         v2_keys, drops_v2_keys = v2.result()
