@@ -42,6 +42,11 @@ def test_the_printed_commands_leave_the_cluster_serving(release, tmp_path, monke
         assert etcdctl("member list").count("\n") == 1
 
         etcdctl(f"lease revoke {etcdctl('lease grant 600').split()[1]}")
+        etcdctl("put /app/key", "value")
+        etcdctl(f"snapshot save {tmp_path}/rescue.db")
+        if release >= "3.6":
+            once_accepted(f"downgrade enable 3.{int(release[2:]) - 1}")
+            once_accepted("downgrade cancel")
         etcdctl("user add root --interactive=false", "first\n")
         etcdctl("user grant-role root root")
         etcdctl("user passwd root --interactive=false", "second\n")
@@ -50,3 +55,4 @@ def test_the_printed_commands_leave_the_cluster_serving(release, tmp_path, monke
         etcdctl("auth enable")
         etcdctl("--user=root:second auth disable")
         cluster.wait(cluster[0])
+        assert etcdctl("get /app/key --print-value-only") == "value\n"

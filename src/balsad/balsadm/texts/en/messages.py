@@ -36,7 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.v2-content": "The data dir contains keys or requests of the v2 API, which etcd 3.6 and later do not support. The data is not damaged.",
     "do.v2-content": "Start the previous release again. `balsadm upgrade --check --to 3.6` then names the v2 keys and prints the commands that delete them.",
     "means.version-incompatible": "This etcd release is older than the data dir or the cluster, or more than one minor version away from it. The data is not damaged.",
-    "do.version-incompatible": "Start the release that ran before; etcd logs it as the cluster or storage version. Upgrade one minor version at a time; to downgrade, first run `etcdctl downgrade enable VERSION`.",
+    "do.version-incompatible": "Start the release that ran before; etcd logs it as the cluster or storage version. Upgrade one minor version at a time; to downgrade from 3.6 or later, first run `etcdctl downgrade enable VERSION`.",
     "means.address-in-use": "Another process is listening on the port, often an etcd that has not stopped.",
     "do.address-in-use": "Find the process with `ss -ltnp`.",
     "means.address-not-local": "A listen URL has an address that this host does not have.",

@@ -36,7 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.v2-content": "数据目录中有 v2 API 的键或请求，etcd 3.6 及以后的版本不再支持。数据并未损坏。",
     "do.v2-content": "重新启动之前的版本。然后运行 `balsadm upgrade --check --to 3.6`，它会列出 v2 键并给出删除命令。",
     "means.version-incompatible": "该 etcd 版本比数据目录或集群的版本旧，或与之相差不止一个次版本。数据并未损坏。",
-    "do.version-incompatible": "启动之前运行的版本，即 etcd 日志中的集群版本或存储版本。每次只升级一个次版本；降级前先运行 `etcdctl downgrade enable VERSION`。",
+    "do.version-incompatible": "启动之前运行的版本，即 etcd 日志中的集群版本或存储版本。每次只升级一个次版本；从 3.6 或更高版本降级前，先运行 `etcdctl downgrade enable VERSION`。",
     "means.address-in-use": "端口已被其他进程占用，通常是尚未停止的 etcd。",
     "do.address-in-use": "用 `ss -ltnp` 找到该进程。",
     "means.address-not-local": "监听 URL 中的地址不属于本机。",
