@@ -16,9 +16,10 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm, restart_with
+from balsad.balsadm.base.urls import split_urls
 from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.survey.readings.cluster import is_loopback, urls_of
+from balsad.balsadm.survey.readings.cluster import is_loopback
 from balsad.balsadm.survey.setting_comparison import unapplied_settings
 from balsad.base.go.durations import parse_duration
 
@@ -54,7 +55,8 @@ def _open_members(flags: Mapping[str, Flags], prefix: str, listeners: str) -> It
     """etcd requires a certificate at a listener with TLS as soon as it has a CA file."""
     ca_file, switch = f"{prefix}trusted-ca-file", f"{prefix}client-cert-auth"
     exposed = {
-        name: [url for url in urls_of(values, listeners) if not is_loopback(url)] for name, values in flags.items()
+        name: [url for url in split_urls(values.get(listeners, "")) if not is_loopback(url)]
+        for name, values in flags.items()
     }
     plain = {name: [url for url in urls if url.startswith("http:")] for name, urls in exposed.items()}
     asking = {name for name, values in flags.items() if values.get(ca_file) or values.get(switch) == "true"}

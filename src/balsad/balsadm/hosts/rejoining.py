@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -100,7 +101,7 @@ def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], en
         listeners = _addresses([*value.split(","), *values.get("listen-client-http-urls", "").split(",")])
         for name, port in addresses:
             if not _serves(listeners, name, port) and _serves(list(_sockets(host, pid)), name, port):
-                address = f"[{name}]:{port}" if ":" in name else f"{name}:{port}"
+                address = f"{bracketed(name)}:{port}"
                 facts = {"member": host.name, "host": host.place, "address": address, "name": setting, "value": value}
                 raise Problem("listener-dropped", code=REFUSED, **facts)
 

@@ -17,6 +17,7 @@ from dataclasses import replace
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.cluster.connection import Connection, Detected, make_client
 from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
@@ -49,7 +50,7 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
             may_be_restarting=is_one_of_several and not detected.has_data,
         )
         # Assume that they serve at this member's client port. The port 0 only gives each host the form HOST:PORT.
-        urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
+        urls = likely_client_urls([f"{bracketed(host)}:0" for host in callers], [own_url])
         own_report, reports, responding = _ask(connection, detected, console, urls)
         if not reports and (silent := [host for host in callers if host not in responding]):
             # A silent caller with an open peer port is probably an etcd. The rest may be monitoring systems.

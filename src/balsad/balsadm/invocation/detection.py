@@ -25,6 +25,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -214,8 +215,7 @@ def _initial_endpoints(member: EtcdServer) -> Iterator[str]:
     hosts = {hostname_of(url) for url in member.peer_urls}
     for _, url in member.initial_peers:
         if (host := hostname_of(url)) not in hosts and not is_loopback(host):
-            url_host = f"[{host}]" if ":" in host else host
-            yield f"{own.scheme}://{url_host}:{port}"
+            yield f"{own.scheme}://{bracketed(host)}:{port}"
 
 
 def _several_clusters(

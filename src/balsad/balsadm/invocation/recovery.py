@@ -22,6 +22,7 @@ from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.base.urls import with_host
 from balsad.balsadm.cluster.failed_repairs import forget_failures, record_failure
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
@@ -39,7 +40,6 @@ from balsad.balsadm.invocation.repairs.start import hung_members, start_stopped
 from balsad.balsadm.operations.engine.control_planes import ControlPlanes, advice_after_rebuild
 from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
-from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.rebuild.refusals.gone_hosts import GoneHasWrites
 from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined

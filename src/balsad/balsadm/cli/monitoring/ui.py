@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.cluster.cluster_client import read_quota_bytes
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.members import without_foreign_endpoints
@@ -73,7 +74,7 @@ def _tls(context: Context) -> ServerTls | None:
 
 async def _serve(context: Context, host: str, port: int) -> None:
     tls = _tls(context)
-    url_host = f"[{host}]" if ":" in host else host
+    url_host = bracketed(host)
     address = f"{url_host}:{port}"
     is_open = not is_loopback(host)
     if is_open and tls is None:

@@ -26,9 +26,10 @@ from balsad.balsadm.base.next_command import (
     balsadm,
 )
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.urls import split_peers, split_urls
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
-from balsad.balsadm.survey.readings.cluster import Facts, Server, address, is_loopback, urls_of
+from balsad.balsadm.survey.readings.cluster import Facts, Server, address, is_loopback
 from balsad.balsadm.survey.table.actions import MoveToAddress
 from balsad.balsadm.survey.table.blockers import url_test_command
 
@@ -117,8 +118,8 @@ def _schemes_of_endpoints(facts: Facts) -> Iterator[Finding]:
 
 def _schemes_in_local_flags(facts: Facts) -> Iterator[Finding]:
     peer_urls = [url for member in facts.members for url in member.peer_urls]
-    configured = list(urls_of(facts.flags, "initial-advertise-peer-urls"))
-    configured += [url for _, url in _initial_peers(facts.flags)]
+    configured = split_urls(facts.flags.get("initial-advertise-peer-urls", ""))
+    configured += [url for _, url in split_peers(facts.flags.get("initial-cluster", ""))]
     for url, correct in _scheme_corrections(configured, peer_urls).items():
         yield _scheme_finding(url, correct, _initial_cluster(facts))
         break  # one remedy corrects them all
@@ -270,7 +271,7 @@ def name_mismatch(facts: Facts) -> Iterator[Finding]:
 
 def _names_in_initial_cluster(facts: Facts, names_by_address: Mapping[str, str]) -> Iterator[Finding]:
     """Report each entry of --initial-cluster whose peer address the member list has under another name."""
-    for name, url in _initial_peers(facts.flags):
+    for name, url in split_peers(facts.flags.get("initial-cluster", "")):
         correct = names_by_address.get(address(url), name)
         if name != correct:
             fields = {"wanted": correct, "place": "--initial-cluster"}
@@ -285,16 +286,6 @@ def _names_in_cluster_file(facts: Facts, member_names: Sequence[str]) -> Iterato
         if unconfigured and name not in member_names:
             fields = {"wanted": " / ".join(unconfigured), "place": f"[{section}]"}
             yield Finding(id="name-mismatch", about=name, remedy=f"[{section}.{unconfigured[0]}]", facts=fields)
-
-
-def _initial_peers(flags: Mapping[str, str]) -> list[tuple[str, str]]:
-    """Parse --initial-cluster into pairs of a name and a URL."""
-    peers = []
-    for pair in urls_of(flags, "initial-cluster"):
-        name, equals, url = pair.partition("=")
-        if equals:
-            peers.append((name, url))
-    return peers
 
 
 def _initial_cluster(facts: Facts) -> str:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.model.host import MemberHost
 
 
@@ -268,7 +269,7 @@ def refuse_owned(
         raise Problem(f"k0s-{kind}", code=REFUSED, **facts)
 
     # k3s and RKE2 reset one server, which the others then join.
-    join_host = f"[{first}]" if ":" in first else first
+    join_host = bracketed(first)
     facts["config"] = service.config_file
     facts["url"] = f"https://{join_host or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
     # With S3 settings, the path would name an object in the bucket.

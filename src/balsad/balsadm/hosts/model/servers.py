@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.urls import split_peers, split_urls
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.installers import DistributionService, Installer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings
 
@@ -89,12 +91,16 @@ class EtcdServer:
     @property
     def initial_peers(self) -> list[tuple[str, str]]:
         """The names and peer URLs in its `initial-cluster`."""
-        pairs = (item.strip().partition("=") for item in self.flags.get("initial-cluster", "").split(","))
-        return [(name, url) for name, _, url in pairs if url]
+        return split_peers(self.flags.get("initial-cluster", ""))
+
+    @property
+    def initial_members(self) -> tuple[KnownMember, ...]:
+        """`initial_peers` as a member list, with one entry for each URL."""
+        return tuple(KnownMember(name=name, peer_urls=(url,)) for name, url in self.initial_peers)
 
     def has_address(self, urls: Sequence[str]) -> bool:
         """Whether its settings name one of these peer or client URLs."""
-        own = [*self.peer_urls, *self.endpoints, *_urls(self.flags.get("listen-peer-urls", ""))]
+        own = [*self.peer_urls, *self.endpoints, *split_urls(self.flags.get("listen-peer-urls", ""))]
         if not self.peer_urls and self.data_dir:
             own.append(_DEFAULT_PEER_URL)
         return bool(_addresses(urls) & _addresses(own))
@@ -136,18 +142,14 @@ def describe_server(settings: MemberSettings, **fields: Any) -> EtcdServer:
     listed = values.get("advertise-client-urls") or values.get("listen-client-urls") or "http://localhost:2379"
     return EtcdServer(
         name=name,
-        endpoints=tuple(url.replace("//0.0.0.0:", "//127.0.0.1:") for url in _urls(listed)),
-        peer_urls=_urls(values.get("initial-advertise-peer-urls", "")),
+        endpoints=tuple(url.replace("//0.0.0.0:", "//127.0.0.1:") for url in split_urls(listed)),
+        peer_urls=tuple(split_urls(values.get("initial-advertise-peer-urls", ""))),
         data_dir=settings.host_path(data_dir) if data_dir else "",
         wal_dir=settings.host_path(values["wal-dir"]) if values.get("wal-dir") else "",
         flags=values,
         settings=settings,
         **fields,
     )
-
-
-def _urls(text: str) -> tuple[str, ...]:
-    return tuple(url.strip() for url in text.split(",") if url.strip())
 
 
 def _addresses(urls: Iterable[str]) -> set[str]:

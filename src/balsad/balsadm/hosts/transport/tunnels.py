@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 
@@ -93,7 +94,7 @@ class SshTunnels:
         with suppress(Problem):  # the survey reports it
             SshTransport(name, "").log_in()
         if (master := self._master_of(host)) is not None and self._lacks_forwarding(master, address):
-            target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+            target = f"{bracketed(host)}:{port}"
             test = f"{ssh_command(name, '-W', target)} < /dev/null"
             self._refusal = Problem("no-forwarding", code=REFUSED, host=host, port=port, command=test).suggest(test)
 
@@ -115,7 +116,7 @@ class SshTunnels:
         if (self._inside(master, address) or master.channel_error()) and not self._prohibits(host):
             return False
         is_needed = self._prohibits(host) and not isinstance(self._errors[host], ConnectionRefusedError)
-        url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+        url = f"http://{bracketed(host)}:{port}"
         with suppress(Problem):  # the survey reports it
             is_needed = is_needed or Machine(self._ssh_name(host), "", as_root=False).can_connect(url)
         if not is_needed or self._connects(address):  # the member may just have started

@@ -17,6 +17,7 @@ from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.urls import host_of, with_host
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, log_in
@@ -50,11 +51,7 @@ from balsad.balsadm.operations.engine.publish_retry import skip_publish_retry
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
-from balsad.balsadm.operations.membership.addresses import (
-    host_of,
-    require_reachable_peer_urls,
-    with_host,
-)
+from balsad.balsadm.operations.membership.addresses import require_reachable_peer_urls
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     cluster_file_keys,
@@ -171,7 +168,7 @@ def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], st
     host, server = occupied.host, occupied.server
     if server is None or server.name != host.name or not installer_of(host).is_service_of(server):
         return ""
-    peers = {item.partition("=")[2] for item in server.flags.get("initial-cluster", "").split(",")}
+    peers = {url for _, url in server.initial_peers}
     if not any(peers.intersection(member.member.peerURLs) for member in members):
         return ""
     if server.pid:

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.urls import format_url, host_of, is_host_specific, split_urls, with_host
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts import network
 from balsad.balsadm.hosts.transport.machine import Machine
@@ -57,32 +58,6 @@ def _parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None
         return ipaddress.ip_address(text)
     except ValueError:
         return None
-
-
-def host_of(url: str) -> str:
-    return urlsplit(url if "//" in url else f"//{url}").hostname or ""
-
-
-def format_url(scheme: str, host: str, port: int | None) -> str:
-    bracketed = f"[{host}]" if ":" in host else host
-    return f"{scheme}://{bracketed}:{port}" if port else f"{scheme}://{bracketed}"
-
-
-def with_host(url: str, host: str) -> str:
-    parts = urlsplit(url)
-    return format_url(parts.scheme, host, parts.port)
-
-
-def split_urls(text: str) -> list[str]:
-    return [url.strip() for url in text.split(",") if url.strip()]
-
-
-def is_host_specific(url: str) -> bool:
-    """Whether a URL names one host, unlike a loopback address, a wildcard or a Unix socket."""
-    host = host_of(url)
-    address = _parse_ip(host)
-    is_generic = host == "localhost" if address is None else address.is_loopback or address.is_unspecified
-    return url.startswith("http") and not is_generic
 
 
 def require_reachable_peer_urls(members: Sequence[MemberStatus]) -> None:

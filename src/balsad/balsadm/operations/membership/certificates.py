@@ -17,6 +17,7 @@ from cryptography import x509
 
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import host_of
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.hosts.transport.machine import Machine
@@ -25,7 +26,7 @@ from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory
 from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.steps import Step
-from balsad.balsadm.operations.membership.addresses import host_of, source_addresses
+from balsad.balsadm.operations.membership.addresses import source_addresses
 
 _DIALING: Final = (Role.PEER, Role.PEER_CLIENT)
 """The roles of the certificates with which a member may connect to its peers."""

@@ -25,6 +25,7 @@ from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import etcdctl_command
+from balsad.balsadm.base.urls import format_url, host_of
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
@@ -114,8 +115,8 @@ def parse_hosts(texts: Sequence[str], program_dir: str = DEFAULT_PROGRAM_DIR) ->
         ssh, address = addresses.parse_destination(destination)
         host = MemberHost(
             name=addresses.parse_member_name(name) if equals else f"etcd{number}",
-            peer_urls=(addresses.format_url("https", address, _PEER_PORT),),
-            client_urls=(addresses.format_url("https", address, _CLIENT_PORT),),
+            peer_urls=(format_url("https", address, _PEER_PORT),),
+            client_urls=(format_url("https", address, _CLIENT_PORT),),
             ssh=ssh,
             data_dir="/var/lib/etcd/data",
             user="etcd",
@@ -138,7 +139,7 @@ def check_plan(output: Reporter, plan: CreatePlan, release: str, journal: Journa
     def check(host: MemberHost) -> list[str]:
         installation.require_vacant(host)
         program.require_installable(host, journal.path(program.ARCHIVE))
-        address = addresses.listen_address_for(machine_of(host), addresses.host_of(host.peer_urls[0]))
+        address = addresses.listen_address_for(machine_of(host), host_of(host.peer_urls[0]))
         addresses.require_free(machine_of(host), addresses.listen_urls(_listen_settings(address)))
         KeyFile(host.ssh, f"{_HOST_PKI}/member-key.pem").public_key()
         return check_files(host)
@@ -173,10 +174,10 @@ def leaf_template(common_name: str = MEMBER_COMMON_NAME, names: Sequence[str] = 
 
 
 def _listen_settings(address: str) -> dict[str, str]:
-    client_urls = (addresses.format_url("https", ip, _CLIENT_PORT) for ip in (address, "127.0.0.1"))
+    client_urls = (format_url("https", ip, _CLIENT_PORT) for ip in (address, "127.0.0.1"))
     return {
         "listen-client-urls": ",".join(dict.fromkeys(client_urls)),
-        "listen-peer-urls": addresses.format_url("https", address, _PEER_PORT),
+        "listen-peer-urls": format_url("https", address, _PEER_PORT),
     }
 
 
@@ -282,7 +283,7 @@ class CreateCluster(Operation[CreatePlan]):
     def _install(self, host: MemberHost) -> None:
         """Put the program, certificates, settings and unit on one host, and enable the unit without starting it."""
         plan, stamp, machine = self.plan, self.journal.stamp, machine_of(host)
-        ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
+        ca_pem, address = Path(plan.pki_path("ca")).read_text(), host_of(host.peer_urls[0])
         program.install_program(host, self.journal)
         create_directories(host)
         put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)

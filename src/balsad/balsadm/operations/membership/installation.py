@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base import pem
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import host_of, is_host_specific, split_urls
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
 from balsad.balsadm.hosts.directories import create_directories, locate, nonempty_directories
 from balsad.balsadm.hosts.files import existing_files, exists, file_access, put_file, read_file, set_owner
@@ -123,7 +124,7 @@ def plan_installation(
     host = MemberHost(
         name=new.name,
         peer_urls=new.peer_urls,
-        client_urls=tuple(addresses.split_urls({**values, **changes}.get(addresses.CLIENT_URLS) or "")),
+        client_urls=tuple(split_urls({**values, **changes}.get(addresses.CLIENT_URLS) or "")),
         ssh=new.ssh,
         data_dir=names.path(model.data_dir),
         wal_dir=names.path(model.wal_dir),
@@ -183,7 +184,7 @@ class _Names:
     def __init__(self, model: MemberHost, new: NewMember) -> None:
         old_hostname, hostname = (host_name(machine) for machine in (machine_of(model), new.machine))
         self._new = {old_hostname: hostname, model.name: new.name}
-        self._new |= {addresses.host_of(url): addresses.host_of(new.peer_urls[0]) for url in model.peer_urls}
+        self._new |= {host_of(url): host_of(new.peer_urls[0]) for url in model.peer_urls}
 
     def name(self, name: str) -> str:
         return self._new.get(name, name)
@@ -298,9 +299,7 @@ def _plan_certificates(
     """Order a certificate like each of the model's, with the new member's names, unless the host has a usable one."""
     peers = [url for name, urls in new.cluster.items() if name != new.name for url in urls]
     # A certificate that all members share has all their addresses.
-    foreign_addresses = {
-        addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)
-    }
+    foreign_addresses = {host_of(url) for url in (*peers, *model.client_urls) if is_host_specific(url)}
     foreign_addresses |= set(addresses.source_addresses(machine_of(model), new.peer_urls))
     # Names that the members require of a certificate must stay as they are.
     pinned = {name for key, value in values.items() if "-cert-allowed-" in key for name in value.split(",")}

@@ -17,6 +17,7 @@ from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import host_of, is_host_specific, split_urls, with_host
 from balsad.balsadm.cluster.cluster_client import WaitExpired
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -90,16 +91,13 @@ def plan_move(
     members = probe_after_election(session)
     member = select_member(members, name)
     others = [other for other in members if other is not member]
-    old_host = addresses.host_of(member.member.peerURLs[0])
+    old_host = host_of(member.member.peerURLs[0])
     if old_host == address and member.is_healthy:
         return None
     _require_movable(member, others)
     if old_host == address:
         raise Problem("same-address", code=REFUSED, name=member.name, address=address)
-    urls = (
-        addresses.with_host(url, address) if addresses.host_of(url) == old_host else url
-        for url in member.member.peerURLs
-    )
+    urls = (with_host(url, address) if host_of(url) == old_host else url for url in member.member.peerURLs)
     peer_urls = tuple(dict.fromkeys(urls))
     require_unused(others, member.name, peer_urls)
     moved, new_ssh = _inspect_moved(session, member, address)
@@ -112,7 +110,7 @@ def plan_move(
     if "initial-cluster" in settings.values:
         everyone = {other.name: peer_urls if other is member else other.member.peerURLs for other in members}
         changes["initial-cluster"] = addresses.initial_cluster(everyone)
-    client_urls = tuple(addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or ""))
+    client_urls = tuple(split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or ""))
     change = MemberChange(host=host, files=settings.edit(changes), timeout_s=timeout_s)
     rest = on_all(others, lambda other: inspect_member(session, other.known))
     reachable = [other.host for other in rest if other.server is not None]
@@ -151,7 +149,7 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
     """The member's host, reached at the new address, and its new `ssh` setting. Raises Problem."""
     settings = session.connection.host_settings(member.name)
     old_ssh = SshAddress.parse(settings.get("ssh", ""))
-    new_ssh = old_ssh.with_host(address) if old_ssh.host == addresses.host_of(member.member.peerURLs[0]) else ""
+    new_ssh = old_ssh.with_host(address) if old_ssh.host == host_of(member.member.peerURLs[0]) else ""
     if member.is_healthy:
         # Ask the old address first, so that a mistyped address is never contacted.
         old = configured_host(member.name, member.member.peerURLs, settings)
@@ -168,7 +166,7 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
 def _listens_on_address(member: Installation) -> bool:
     """False for a member that listens on all addresses: it may be behind address translation."""
     listed = member.server.flags.get("listen-peer-urls", "") if member.server else ""
-    return any(map(addresses.is_host_specific, addresses.split_urls(listed)))
+    return any(map(is_host_specific, split_urls(listed)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,7 +181,7 @@ class MoveGoal(Goal[MovePlan]):
         member = survey.healthy(select_member(survey.members, self.member).name)
         process = supervisor_of(survey.host_of(member)).running()
         for urls in (member.member.peerURLs, process.peer_urls if process else ()):
-            if self.address not in map(addresses.host_of, urls):
+            if self.address not in map(host_of, urls):
                 raise Problem("goal-other-address", member=member.name, address=self.address)
 
 
@@ -195,7 +193,7 @@ class MoveMember(MembershipChange[MovePlan]):
     GOAL = MoveGoal
 
     def implied_goal(self) -> MoveGoal:
-        return MoveGoal(member=f"{self.plan.member_id:x}", address=addresses.host_of(self.plan.peer_urls[0]))
+        return MoveGoal(member=f"{self.plan.member_id:x}", address=host_of(self.plan.peer_urls[0]))
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -290,7 +288,7 @@ class MoveMember(MembershipChange[MovePlan]):
         An address that the host does not have may be translated to it, or be a typo for another server.
         """
         plan, host, url = self.plan, self.plan.change.host, self.plan.peer_urls[0]
-        if addresses.is_assigned(machine_of(host), addresses.host_of(url)):
+        if addresses.is_assigned(machine_of(host), host_of(url)):
             return
         self.cluster.disconnect()
         supervisor_of(host).stop()
@@ -298,12 +296,12 @@ class MoveMember(MembershipChange[MovePlan]):
         supervisor_of(host).start()
         self._await_reachable()
         # A proxy accepts connections even while the member is stopped.
-        if is_open and not self._responds_at(addresses.host_of(url)):
+        if is_open and not self._responds_at(host_of(url)):
             raise Problem("address-of-other-server", member=host.name, url=url)
 
     def _responds_at(self, address: str) -> bool:
         """Whether the member itself responds at one of its client ports on this address."""
-        responses = self.cluster.memberships([addresses.with_host(url, address) for url in self.plan.client_urls])
+        responses = self.cluster.memberships([with_host(url, address) for url in self.plan.client_urls])
         return any(response.responder_id == f"{self.plan.member_id:x}" for response in responses)
 
     def _update(self) -> None:

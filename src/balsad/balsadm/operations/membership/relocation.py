@@ -19,6 +19,7 @@ from functools import partial
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import host_of, split_urls
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
@@ -240,7 +241,7 @@ def _plan_settings(
             changes["data-dir"] = settings.values.get("data-dir") or host.data_dir  # the default follows the name
         if "initial-cluster" in settings.values:
             changes["initial-cluster"] = addresses.initial_cluster(cluster)
-        client_urls = addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or "")
+        client_urls = split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or "")
         if server.peer_urls[0].startswith("https:") and host.peer_urls[0].startswith("http:"):
             facts = {"url": host.peer_urls[0]}
             output.report(Finding(id="peer-tls-dropped", about=host.name, remedy="", facts=facts, is_risk=True))
@@ -262,14 +263,12 @@ def _former_members(
     """Return each member with the endpoints at its old addresses, according to the settings that will change."""
     old_hosts: dict[str, set[str]] = {name: set() for name in cluster}
     for server in (member.server for member in members if member.server is not None):
-        entries = (entry.partition("=") for entry in server.flags.get("initial-cluster", "").split(","))
-        pairs = [(name, url) for name, _, url in entries]
-        for name, url in (*pairs, *((server.name, url) for url in server.peer_urls)):
+        for name, url in (*server.initial_peers, *((server.name, url) for url in server.peer_urls)):
             if name in cluster:
-                old_hosts[name].add(addresses.host_of(url))
-    current = {addresses.host_of(url) for urls in cluster.values() for url in urls}
+                old_hosts[name].add(host_of(url))
+    current = {host_of(url) for urls in cluster.values() for url in urls}
     endpoints = session.connection.endpoints
     return tuple(
-        KnownMember(name=name, client_urls=tuple(url for url in endpoints if addresses.host_of(url) in hosts - current))
+        KnownMember(name=name, client_urls=tuple(url for url in endpoints if host_of(url) in hosts - current))
         for name, hosts in old_hosts.items()
     )

@@ -20,6 +20,7 @@ from balsad.balsadm.backup.coordination.clones import outlived_timelines
 from balsad.balsadm.base.journal import unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.urls import host_of, is_host_specific, with_host
 from balsad.balsadm.cluster.connection import make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.routes import member_urls
@@ -30,7 +31,6 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.rebuild_record import RebuildRecord
 from balsad.balsadm.hosts.retirement import HostRecords, read_local_records
 from balsad.balsadm.hosts.transport.machine import on_all, visiting
-from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
 from balsad.balsadm.survey.member_search.waiting_members import read_server
 
 _VISIT_S: Final = 10.0

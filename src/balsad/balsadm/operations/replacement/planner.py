@@ -22,6 +22,7 @@ from dataclasses import replace
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import chain
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ProgramTooNew
+from balsad.balsadm.base.urls import is_host_specific
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
@@ -44,7 +45,7 @@ from balsad.balsadm.operations.engine.control_planes import ControlPlanes, find_
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
 from balsad.balsadm.operations.engine.links import refuse_broken_links
-from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
+from balsad.balsadm.operations.membership.addresses import require_reachable_peer_urls
 from balsad.balsadm.operations.replacement.plan import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.operations.replacement.selection import find_member, is_nameless_at
 from balsad.balsadm.output.reporter import Reporter

@@ -13,6 +13,7 @@ from balsad.balsadm.base import pem
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.urls import host_of
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.members import MemberStatus
@@ -33,7 +34,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
-from balsad.balsadm.operations.membership.addresses import host_of, source_addresses
+from balsad.balsadm.operations.membership.addresses import source_addresses
 from balsad.balsadm.operations.secure import certificates, wanted
 from balsad.balsadm.operations.secure.certificates import CaChoice, MemberCertificate
 from balsad.balsadm.operations.secure.operation import SecurePlan

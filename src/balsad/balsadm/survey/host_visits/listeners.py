@@ -12,6 +12,7 @@ from typing import Final
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
 from balsad.balsadm.hosts.model.host import hostname_of
@@ -95,7 +96,7 @@ def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
         return None
     taken = {}
     for address, port in listen_addresses(server):
-        listener = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+        listener = f"{bracketed(address)}:{port}"
         if machine_of(host).can_connect(f"//{listener}"):
             taken[listener] = port
     if not taken:

@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.urls import with_host
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.survey.links.nodes import (
     ADVERTISE_CLIENT,
@@ -37,7 +38,6 @@ from balsad.balsadm.survey.links.nodes import (
     may_serve,
     port_of,
     tcp_urls,
-    with_host,
 )
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 

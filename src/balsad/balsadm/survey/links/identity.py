@@ -13,6 +13,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.loopback import is_loopback
+from balsad.balsadm.base.urls import with_host
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.survey.links.addresses import is_foreign
 from balsad.balsadm.survey.links.nodes import (
@@ -25,7 +26,6 @@ from balsad.balsadm.survey.links.nodes import (
     may_serve,
     port_of,
     tcp_urls,
-    with_host,
 )
 from balsad.balsadm.survey.readings.links import BrokenLink, Cause
 from balsad.server.membership.ids import format_id, member_id

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.urls import split_urls
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.peer_names import ALLOWED_NAMES
@@ -90,7 +91,7 @@ class Node:
 
     def urls(self, setting: str) -> list[str]:
         """Its TCP URLs in a setting; none if they are unknown."""
-        return tcp_urls(url.strip() for url in (self.value(setting) or "").split(","))
+        return tcp_urls(split_urls(self.value(setting) or ""))
 
     def resolve(self, url: str) -> tuple[str, ...]:
         """The addresses to which a URL leads from its host."""
@@ -151,12 +152,6 @@ def tcp_urls(urls: Iterable[str]) -> list[str]:
 def port_of(url: str) -> Port:
     """Return the URL's host and port."""
     return hostname_of(url), urlsplit(url).port or 0
-
-
-def with_host(url: str, host: str) -> str:
-    parts = urlsplit(url)
-    bracketed = f"[{host}]" if ":" in host else host  # an IPv6 address
-    return f"{parts.scheme}://{bracketed}:{parts.port}"
 
 
 def addresses_of(url: str, nodes: Sequence[Node]) -> set[str]:

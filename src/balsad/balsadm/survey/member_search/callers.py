@@ -25,6 +25,7 @@ from typing import Final
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.loopback import is_loopback
+from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.model.host import hostname_of
 
 _LISTEN_S: Final = 0.5
@@ -76,7 +77,7 @@ def find_open_peer_urls(hosts: Sequence[str], own_peer_url: str) -> dict[str, st
 
     with ThreadPoolExecutor(_CALLERS_MAX) as pool:
         listening = list(compress(hosts, pool.map(is_open, hosts)))
-    return {host: f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}" for host in listening}
+    return {host: f"{scheme}://{bracketed(host)}:{port}" for host in listening}
 
 
 def _connected_to(port: int) -> Iterator[str]:

@@ -567,11 +567,6 @@ def _member(probed: MemberStatus) -> Server:
     )
 
 
-def urls_of(flags: Mapping[str, str], name: str) -> list[str]:
-    """Split the value of a flag that is a list of URLs."""
-    return [url.strip() for url in flags.get(name, "").split(",") if url.strip()]
-
-
 address = address_of
 
 
