@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.loopback import is_loopback
@@ -10,6 +11,10 @@ from balsad.balsadm.base.loopback import is_loopback
 def split_urls(text: str) -> list[str]:
     """Split a setting that is a list of URLs."""
     return [url.strip() for url in text.split(",") if url.strip()]
+
+
+def urls_of(flags: Mapping[str, str], name: str) -> list[str]:
+    return split_urls(flags.get(name, ""))
 
 
 def split_peers(text: str) -> list[tuple[str, str]]:

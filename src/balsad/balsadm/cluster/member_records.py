@@ -157,6 +157,11 @@ def member_of_json(stored: Mapping[str, Any]) -> KnownMember:
     )
 
 
+def lists_of(found: Iterable[Membership], cluster_id: str) -> list[Membership]:
+    """Select the lists of the cluster with this ID. If it is empty, as for a cluster file without one, all count."""
+    return [membership for membership in found if cluster_id in ("", membership.cluster_id)]
+
+
 def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | None:
     """The membership with the highest index: of the cluster with this ID, else of the most often reported one.
 

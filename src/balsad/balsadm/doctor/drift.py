@@ -16,7 +16,7 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm, restart_with
-from balsad.balsadm.base.urls import split_urls
+from balsad.balsadm.base.urls import urls_of
 from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.readings.cluster import is_loopback
@@ -55,8 +55,7 @@ def _open_members(flags: Mapping[str, Flags], prefix: str, listeners: str) -> It
     """etcd requires a certificate at a listener with TLS as soon as it has a CA file."""
     ca_file, switch = f"{prefix}trusted-ca-file", f"{prefix}client-cert-auth"
     exposed = {
-        name: [url for url in split_urls(values.get(listeners, "")) if not is_loopback(url)]
-        for name, values in flags.items()
+        name: [url for url in urls_of(values, listeners) if not is_loopback(url)] for name, values in flags.items()
     }
     plain = {name: [url for url in urls if url.startswith("http:")] for name, urls in exposed.items()}
     asking = {name for name, values in flags.items() if values.get(ca_file) or values.get(switch) == "true"}

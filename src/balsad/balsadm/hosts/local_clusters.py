@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.urls import split_urls
+from balsad.balsadm.base.urls import urls_of
 from balsad.balsadm.cluster.containers import shares_namespace
 from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -169,7 +169,7 @@ def loopback_endpoints(server: EtcdServer) -> list[str]:
 
     Its advertised URL may not lead to it from this machine.
     """
-    urls = split_urls(server.flags.get("listen-client-urls", ""))
+    urls = urls_of(server.flags, "listen-client-urls")
     if not all(url.startswith("http://") for url in (*urls, *server.endpoints)):
         return []
     local = (url.replace("//0.0.0.0:", "//127.0.0.1:") for url in urls if is_loopback(hostname_of(url)))

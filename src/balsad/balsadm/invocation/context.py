@@ -94,8 +94,8 @@ class Context:
         if flags := self.given(*KUBERNETES_FLAGS):
             raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
         if not connection.has_endpoints:
-            from balsad.balsadm.invocation.abandoned_cluster import with_abandoned_cluster
             from balsad.balsadm.invocation.detection import detect_cluster
+            from balsad.balsadm.survey.member_search.abandoned_cluster import with_abandoned_cluster
 
             detected = detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
             return with_abandoned_cluster(detected, self.session.console)

@@ -47,7 +47,7 @@ def follow_cluster(context: Context, connection: Connection, *, uses_ssh: bool =
             if (secured := follow_to_tls(context, connection)) is not None:
                 return secured
             if is_recorded:
-                from balsad.balsadm.operations.rebuild.successor_search import find_successor
+                from balsad.balsadm.survey.member_search.successor_search import find_successor
 
                 successor = find_successor(session, uses_ssh=uses_ssh, may_prompt=context.name != "guard")
     if successor is None:

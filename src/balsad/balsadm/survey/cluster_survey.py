@@ -12,7 +12,7 @@
 A cluster that is down is a result, not an error. `situations.py` decides what the result means.
 
 A survey changes nothing in the cluster, but it does change its session: that may get a login (`probe_endpoints`), and
-the endpoints of members that were found elsewhere (`probe_known`). A repair that follows uses both.
+the endpoints of members that were found elsewhere (`probe_elsewhere`). A repair that follows uses both.
 """
 
 from __future__ import annotations
@@ -22,22 +22,22 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import USAGE, Outage, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
-from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs, visiting_hosts
-from balsad.balsadm.survey.member_search.silent_cluster import find_members, probe_known
+from balsad.balsadm.survey.member_search.search import probe_elsewhere, probe_endpoints, with_recorded_servers
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
 )
 
 if TYPE_CHECKING:
-    from balsad.balsadm.cluster.connection import Connection
+    from balsad.balsadm.hosts.transport.interface import Refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ def survey_members(
     all_serve = failure is None and all(member.health.is_serving for member in members)
     if all_serve and not depth.is_thorough:
         facts = facts_from_probes(sources, members, depth)
-        return ClusterSurvey(_with_waiting_members(sources, facts, depth), members)
+        return ClusterSurvey(with_recorded_servers(sources, facts, depth), members)
     from balsad.balsadm.hosts.transport.reading import reading_hosts
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
     from balsad.balsadm.survey.host_visits.conclusions import with_hidden_quorum, with_visits
@@ -126,41 +126,19 @@ def survey_members(
 
     may_prompt = depth is Depth.REPAIR and _is_worth_a_password(sources, members, all_serve=all_serve)
     with visiting_hosts(depth, may_prompt=may_prompt) as renew_deadline:
-        if failure is not None and may_find_members_elsewhere(failure):
-            known = find_members(sources, depth, gone)
-            members, failure = probe_known(session, known, failure)  # no failure if one of them supplies the list
+        if failure is not None:
+            members, failure = probe_elsewhere(sources, depth, failure, gone)
         facts = facts_from_probes(sources, members, depth)
         renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
         renew_deadline()
         with reading_hosts():
             facts = with_broken_links(sources, with_visits(facts, visits), {*gone, *(new_addresses or ())})
-    facts = _with_waiting_members(sources, with_hidden_quorum(facts), depth)
+    facts = with_recorded_servers(sources, with_hidden_quorum(facts), depth)
     is_explained_by_url = not members and bool(facts.broken_links)  # a wrong URL also sends ssh to the wrong host
     if failure is not None and not is_explained_by_url:
         facts = _with_refused_access(sources, facts, members, failure)
     return ClusterSurvey(facts, members, failure)
-
-
-def _with_waiting_members(sources: SurveyInputs, facts: Facts, depth: Depth) -> Facts:
-    """Read the hosts' records. `status` does so only after a sign of a missing member, so that it stays quick."""
-    connection = sources.session.connection
-    if connection.statefulset is not None or not facts.members:
-        return facts
-    if depth is Depth.FAILED_HOSTS and not _may_lack_members(facts, connection):
-        return facts
-    from balsad.balsadm.hosts.transport.reading import reading_hosts
-    from balsad.balsadm.survey.member_search.waiting_members import with_waiting_members
-
-    with visiting_hosts(depth), reading_hosts():
-        return with_waiting_members(sources, facts, depth)
-
-
-def _may_lack_members(facts: Facts, connection: Connection) -> bool:
-    """Whether there is a sign that a rebuild has left out members, which wait to be added."""
-    if connection.detected is not None:
-        return connection.detected.may_have_waiting_member
-    return facts.may_be_rebuilt and max(len(facts.members), len(facts.endpoints)) > len(facts.voters)
 
 
 def _is_worth_a_password(sources: SurveyInputs, members: Sequence[MemberStatus], *, all_serve: bool) -> bool:
@@ -176,7 +154,22 @@ def _with_refused_access(
     # The transport records each refusal during this command, also before the survey.
     refusals = [refusal for _reason, refusal in list(ATTENDANCE.refusals.values())]
     lacks_tls_files = sources.session.connection.lacks_tls_files
-    return replace(facts, refused_access=blocking_refusal(refusals, members, failure, lacks_tls_files=lacks_tls_files))
+    refusal = _blocking_refusal(refusals, members, failure, lacks_tls_files=lacks_tls_files)
+    return replace(facts, refused_access=refusal)
+
+
+def _blocking_refusal(
+    refusals: Sequence[Refusal], members: Sequence[MemberStatus], failure: Problem, *, lacks_tls_files: bool
+) -> Refusal | None:
+    """Return the first refusal of ssh or sudo, if access to a host would have overcome `failure`."""
+    if not refusals or not isinstance(failure, Outage):
+        return None
+    is_rejected = failure.code == USAGE or any(member.health is Health.TLS_REJECTED for member in members)
+    if is_rejected:
+        would_access_help = lacks_tls_files  # to borrow a member's certificates
+    else:
+        would_access_help = not members  # to read the member list from its files
+    return refusals[0] if would_access_help else None
 
 
 def probe_facts(sources: SurveyInputs) -> tuple[Facts, list[MemberStatus]]:

@@ -12,9 +12,9 @@ from balsad.balsadm.cluster.server_reports import ServerReport, likely_client_ur
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, classify
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
-from balsad.balsadm.survey.host_visits.installation_search import possible_new_hosts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_search.installation_search import possible_new_hosts
 from balsad.balsadm.survey.member_search.revision_gaps import judge_gap
 from balsad.balsadm.survey.member_search.second_cluster_reports import with_reports
 from balsad.balsadm.survey.readings.host import DataState

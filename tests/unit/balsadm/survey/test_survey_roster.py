@@ -35,7 +35,7 @@ def test_a_rebuilt_cluster_wins_against_the_one_that_it_has_replaced(
 
     def read_host(_session, _evidence, lead):
         host = MemberHost(name=lead.name, data_dir=f"/{lead.name}")
-        return roster_search.ReadHost([FoundData(lead, host, positions[lead.name], is_exact=True)])
+        return [FoundData(lead, host, positions[lead.name], is_exact=True)]
 
     monkeypatch.setattr(roster_search, "read_host", read_host)
     connection = Mock(endpoints=(), detected=None, cluster=Mock(settings={"hosts": {"n1": {}, "n2": {}}}))

@@ -16,9 +16,9 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.copies.comparison import with_compared_member
 from balsad.balsadm.survey.copies.context import SearchContext
-from balsad.balsadm.survey.copies.leads import select_leads
-from balsad.balsadm.survey.copies.unlisted_servers import read_lead
+from balsad.balsadm.survey.copies.server_files import read_unlisted
 from balsad.balsadm.survey.judgement import Judgement
+from balsad.balsadm.survey.member_search.unlisted_servers import select_leads
 from balsad.balsadm.survey.readings.cluster import Unread
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.texts import Note, Texts
@@ -71,7 +71,7 @@ def test_a_former_member_that_cannot_be_inspected_is_reported_unless_it_is_gone(
     sources = Mock(session=Mock(problem_of=lambda error: error), output=Mock(text=Texts("en")))
     context = SearchContext(sources, survey("up"))
 
-    read_lead(context, Installation(host=FORMER, problem=problem), set())
+    read_unlisted(context, Installation(host=FORMER, problem=problem))
 
     assert bool(context.unread) is is_reported
 

@@ -24,7 +24,7 @@ from balsad.balsadm.cli.operation import launcher, make_runner
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cli.repair.restore_report import written_scripts
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
-from balsad.balsadm.cluster.member_records import Membership, newest
+from balsad.balsadm.cluster.member_records import Membership, lists_of, newest
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.guard import state
 from balsad.balsadm.history.opening.sources import OpenedSource
@@ -141,8 +141,7 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
 
 def _current_members(session: ClusterSession, cluster: ClusterClient | None) -> Membership | None:
     """Return the newest member list that is reported or recorded. It reads no host."""
-    # Of the recorded lists, only those with the cluster file's ID count; all do if it has no ID.
-    recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
+    recorded = lists_of(session.recorded, session.recorded_id)
     responses = [] if cluster is None else cluster.memberships([*session.connection.endpoints, *session.other_urls])
     return newest([*responses, *recorded[-1:]], session.recorded_id)
 

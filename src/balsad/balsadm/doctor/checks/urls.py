@@ -26,7 +26,7 @@ from balsad.balsadm.base.next_command import (
     balsadm,
 )
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.base.urls import split_peers, split_urls
+from balsad.balsadm.base.urls import split_peers, urls_of
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
 from balsad.balsadm.survey.readings.cluster import Facts, Server, address, is_loopback
@@ -118,7 +118,7 @@ def _schemes_of_endpoints(facts: Facts) -> Iterator[Finding]:
 
 def _schemes_in_local_flags(facts: Facts) -> Iterator[Finding]:
     peer_urls = [url for member in facts.members for url in member.peer_urls]
-    configured = split_urls(facts.flags.get("initial-advertise-peer-urls", ""))
+    configured = urls_of(facts.flags, "initial-advertise-peer-urls")
     configured += [url for _, url in split_peers(facts.flags.get("initial-cluster", ""))]
     for url, correct in _scheme_corrections(configured, peer_urls).items():
         yield _scheme_finding(url, correct, _initial_cluster(facts))

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.urls import split_peers, split_urls
+from balsad.balsadm.base.urls import split_peers, split_urls, urls_of
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.installers import DistributionService, Installer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings
@@ -100,7 +100,7 @@ class EtcdServer:
 
     def has_address(self, urls: Sequence[str]) -> bool:
         """Whether its settings name one of these peer or client URLs."""
-        own = [*self.peer_urls, *self.endpoints, *split_urls(self.flags.get("listen-peer-urls", ""))]
+        own = [*self.peer_urls, *self.endpoints, *urls_of(self.flags, "listen-peer-urls")]
         if not self.peer_urls and self.data_dir:
             own.append(_DEFAULT_PEER_URL)
         return bool(_addresses(urls) & _addresses(own))
@@ -143,7 +143,7 @@ def describe_server(settings: MemberSettings, **fields: Any) -> EtcdServer:
     return EtcdServer(
         name=name,
         endpoints=tuple(url.replace("//0.0.0.0:", "//127.0.0.1:") for url in split_urls(listed)),
-        peer_urls=tuple(split_urls(values.get("initial-advertise-peer-urls", ""))),
+        peer_urls=tuple(urls_of(values, "initial-advertise-peer-urls")),
         data_dir=settings.host_path(data_dir) if data_dir else "",
         wal_dir=settings.host_path(values["wal-dir"]) if values.get("wal-dir") else "",
         flags=values,

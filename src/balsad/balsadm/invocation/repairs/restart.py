@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.base.urls import urls_of
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import require_not_newer
@@ -18,7 +19,6 @@ from balsad.balsadm.operations.restart.plan import RestartGoal
 from balsad.balsadm.operations.restart.planner import plan_corrections, plan_restart
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.operations.upgrade.records import upgraded_to
-from balsad.balsadm.survey.readings.cluster import urls_of
 from balsad.balsadm.survey.table.actions import CorrectSettings
 
 

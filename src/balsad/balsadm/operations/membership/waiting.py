@@ -21,8 +21,8 @@ from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.cluster_survey import survey_members
-from balsad.balsadm.survey.copies.leads import initial_members
 from balsad.balsadm.survey.inputs import Depth, PlainInputs
+from balsad.balsadm.survey.member_search.leads import initial_members
 from balsad.balsadm.survey.member_search.waiting_members import read_server
 
 

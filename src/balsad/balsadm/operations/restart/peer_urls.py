@@ -11,11 +11,11 @@ from collections.abc import Mapping, Sequence
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.urls import urls_of
 from balsad.balsadm.cluster.member_records import is_peer_url
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.survey.links.nodes import ADVERTISE_PEER, LISTEN_PEER, port_of, tcp_urls
-from balsad.balsadm.survey.readings.cluster import urls_of
 
 
 def new_peer_urls(member: Installation, changes: Changes) -> tuple[str, ...]:

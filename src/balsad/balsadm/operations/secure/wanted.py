@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from balsad.balsadm.survey.readings.cluster import urls_of
+from balsad.balsadm.base.urls import urls_of
 
 Values = Mapping[str, str]
 DIRECTORY: Final = "/etc/etcd/tls"

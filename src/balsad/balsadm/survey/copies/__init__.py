@@ -6,8 +6,7 @@ has restored last night's snapshot by hand, and `member.old` still has today's k
 Start with comparison.py, which runs the steps below, and readings/copies.py, which defines their result.
 
 1. Find the copies: search.py
-    listed_members               the members' data
-    leads, unlisted_servers      servers that the member list lacks
+    server_files                 the data of the members, and of the unlisted servers that `member_search` finds
     host_files                   old directories and snapshots
     packed, backups              compressed snapshots; the backup targets
 2. Read the *current data*, with which the cluster would continue: current.py

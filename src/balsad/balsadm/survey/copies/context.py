@@ -15,12 +15,11 @@ from balsad.balsadm.history.comparing.comparison import KeySet
 from balsad.balsadm.history.opening.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import HostSkipped
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.inputs import SurveyInputs, has_backups
+from balsad.balsadm.survey.member_search.unlisted_servers import has_readable_files
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -94,8 +93,3 @@ class SearchContext:
             with self.skipping(host.place):
                 self._origins[place] = read_origin(host)
         return self._origins[place]
-
-
-def has_readable_files(installation: Installation) -> bool:
-    host = installation.host
-    return bool(host.data_dir) and not host.pod and not isinstance(installation.problem, HostUnreachable)

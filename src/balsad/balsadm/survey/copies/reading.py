@@ -32,7 +32,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
-from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.positions import read_stored
@@ -45,6 +44,7 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_directory_keys,
     salvage_member_keys,
 )
+from balsad.balsadm.survey.member_search.leads import peer_addresses
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import is_leftover

@@ -9,30 +9,26 @@ A *lead* is a server that settings or files still name, but that the member list
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Mapping
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.host_files import hung_places, list_files, read_files, select_files
-from balsad.balsadm.survey.copies.leads import (
-    calling_members,
-    follow_leads,
-    former_members,
-    initial_members,
-    peer_addresses,
-)
-from balsad.balsadm.survey.copies.listed_members import competing_members, read_members, report_other_data_dirs
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.copies.unlisted_servers import read_lead, with_unlisted
+from balsad.balsadm.survey.copies.server_files import (
+    competing_members,
+    read_members,
+    read_unlisted,
+    report_other_data_dirs,
+)
 from balsad.balsadm.survey.inputs import SurveyInputs
+from balsad.balsadm.survey.member_search.leads import peer_addresses
+from balsad.balsadm.survey.member_search.unlisted_servers import find_leads, inspect_leads, listed_peers, with_unlisted
 from balsad.balsadm.survey.readings.cluster import Facts, address
-
-_RECORDS_MAX: Final = 3
-"""How many of the last recorded member lists give leads."""
 
 
 class CopySearch(SearchContext):
@@ -64,17 +60,12 @@ class CopySearch(SearchContext):
         self.found += read_members(self, competing_members(self))
         report_other_data_dirs(self)
         listed_hosts = list(self.hosts.values())
-        listed_peers = _listed_peers(self)
         listings = list_files(self, listed_hosts)
 
         # 2. The servers that their settings and files name.
-        leads = follow_leads(self, _collect_leads(self, self.found, listings))
-        results = on_all(leads, lambda lead: read_lead(self, lead, listed_peers))
-        servers = [result.server for result in results if result.server is not None]
-        self.found += [result.data for result in results if result.data is not None and result.data.has_writes]
-        self.has_leads = bool(leads)
-        self.facts = with_unlisted(self, servers)
-        self.peers = listed_peers | peer_addresses(self.facts.installed)
+        servers = self._read_unlisted(listings)
+        self.facts = with_unlisted(self.session, self.facts, servers)
+        self.peers = listed_peers(self.facts) | peer_addresses(self.facts.installed)
 
         # 3. The other files on the hosts of both.
         unlisted_hosts = [server.host for server in servers]
@@ -86,6 +77,22 @@ class CopySearch(SearchContext):
         self.found += read_files(self, files, self.peers)
         self.packed = [(host, file) for _kind, host, file in files if file.is_packed]
 
+    def _read_unlisted(self, listings: Mapping[str, HostListing]) -> list[Installation]:
+        """Add the data of the former members. Returns the servers that could rejoin."""
+        in_files = [member for read in self.found for member in read.position.members]
+        for listing in listings.values():  # these files name them also after `initial-cluster` was shortened
+            in_files += [KnownMember(name=name, peer_urls=(url,)) for name, url in listing.former_peers]
+        selected, excess = find_leads(self.session, self.facts, in_files)
+        for lead in excess:
+            label = f"{lead.name} ({address(lead.peer_urls[0])})"
+            self.report_omission(label, self.sources.output.text("copy.too-many-leads"))
+        leads = inspect_leads(self.session, self.facts, selected)
+        self.has_leads = bool(leads)
+
+        results = on_all(leads, lambda lead: read_unlisted(self, lead))
+        self.found += [read for _, read in results if read is not None and read.has_writes]
+        return [lead for lead, (standing, _) in zip(leads, results, strict=True) if standing.could_rejoin]
+
     def add(self, read: ReadCopy) -> None:
         """Add a compressed snapshot that has been opened."""
         self.found.append(read)
@@ -93,28 +100,3 @@ class CopySearch(SearchContext):
     def update(self, old: ReadCopy, new: ReadCopy) -> None:
         """Replace a found copy of which more has been read."""
         self.found = [new if read is old else read for read in self.found]
-
-
-def _listed_peers(context: SearchContext) -> set[str]:
-    """Return the members' peer addresses, from the member list and from their own settings."""
-    peers = {address(url) for member in context.facts.members for url in member.peer_urls}
-    for installation in context.installations.values():
-        if installation.server is not None:
-            peers.update(map(address, installation.server.peer_urls))
-    return peers
-
-
-def _collect_leads(
-    context: SearchContext, found: Sequence[ReadCopy], listings: Mapping[str, HostListing]
-) -> list[KnownMember]:
-    """List every member that a setting, a file or balsadm's record names, or that calls a member."""
-    leads = calling_members(context)
-    for installation in context.installations.values():
-        leads += initial_members(installation)
-    for read in found:
-        leads += read.position.members
-    for listing in listings.values():
-        leads += former_members(listing)
-    for record in context.session.recorded[-_RECORDS_MAX:]:
-        leads += record.members
-    return leads

@@ -28,8 +28,8 @@ from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits.cross_checks import with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer
-from balsad.balsadm.survey.host_visits.installation_search import addresses_in_settings
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs, announce_visits
+from balsad.balsadm.survey.member_search.installation_search import addresses_in_settings
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
     Facts,

@@ -17,6 +17,7 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.host_visits import listeners, obstacles
+from balsad.balsadm.survey.member_search.installation_search import addresses_if_moved, configured_address
 from balsad.balsadm.survey.readings.cluster import (
     Server,
 )
@@ -59,13 +60,13 @@ class CauseSearch:
         # The member has a WAL, and its data is not that of another member or cluster (`data_of`).
         has_own_data = evidence.position is not None and evidence.position.has_log and not evidence.data_of
         # The host and the member's settings both have a new address, and only the member list has the old one.
-        if has_own_data and (address := listeners.configured_address(self.member, self.installation)):
+        if has_own_data and (address := configured_address(self.member, self.installation)):
             return replace(evidence, addresses_after_move=(address,), configured_address=address)
 
         if evidence.is_running:
             return replace(evidence, obstacle=self._obstacle_to_clients())
         # The host lacks an address at which the stopped member is set to listen. `addresses` are those that it has.
-        if addresses := listeners.addresses_if_moved(self.installation):
+        if addresses := addresses_if_moved(self.installation):
             return self._with_lost_address(addresses)
         return replace(evidence, obstacle=self._obstacle_to_start())
 

@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import DataOffVolume, OnlyOtherMembers, Problem, SettingsUnreadable
+from balsad.balsadm.base.urls import urls_of
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -36,7 +37,6 @@ from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
-from balsad.balsadm.survey.host_visits.installation_search import find_installation, find_stopped_namesake
 from balsad.balsadm.survey.host_visits.logged_errors import (
     is_about_client_certificate,
     with_logged_error,
@@ -53,11 +53,8 @@ from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.survey.member_files.remote_db import DbInUse, applied_index, read_db
-from balsad.balsadm.survey.readings.cluster import (
-    Facts,
-    Server,
-    urls_of,
-)
+from balsad.balsadm.survey.member_search.installation_search import find_installation, find_stopped_namesake
+from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.host import (
     DataState,
     HostAccess,

@@ -1,4 +1,4 @@
-"""Tests whether a member's host has moved, and whether the member can use its ports. Raises Problem.
+"""Tests whether a member can use its ports. Raises Problem.
 
 `cause_search.py` runs these independent tests for a member that does not serve. Each returns the cause with a command
 for the operator (an `Obstacle`), or None if it proves no fault. `survey/links` checks the URLs themselves.
@@ -6,81 +6,19 @@ for the operator (an `Obstacle`), or None if it proves no fault. `survey/links` 
 
 from __future__ import annotations
 
-import ipaddress
 from typing import Final
 
-from balsad.balsadm.base.addresses import SshAddress
-from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
-from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.network import assigned_addresses, resolve_name
 from balsad.balsadm.hosts.processes import count_clients, count_sockets
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.host import Obstacle
 
 _RESERVED_FILES: Final = 150
 """How many of its open files etcd does not use for client connections."""
-
-# ---- addresses
-
-
-def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
-    """Return the host's addresses if it lacks one at which the member listens, and otherwise none."""
-    server, host = installation.server, installation.host
-    if server is None or not supervisor_of(host).runs_on_host(server):
-        return ()
-    needed = _external_listen_addresses(server)
-    if not needed:
-        return ()
-    assigned = assigned_addresses(machine_of(host))
-    if set(needed) <= set(assigned):
-        return ()
-    return tuple(address for address in assigned if _is_external(address))
-
-
-def configured_address(member: Server, installation: Installation) -> str | None:
-    """Return the address to which both the host and the member's settings have moved, unlike the member list."""
-    server, host = installation.server, installation.host
-    if server is None or not server.peer_urls or not supervisor_of(host).runs_on_host(server):
-        return None
-    listed, new_url = set(map(hostname_of, member.peer_urls)), server.peer_urls[0]
-    has_listed_address = not listed.isdisjoint(map(hostname_of, server.peer_urls))
-    was_reached_at_listed_address = bool(host.ssh) and SshAddress.parse(host.ssh).host in listed
-    if not listed or has_listed_address or was_reached_at_listed_address or is_loopback(hostname_of(new_url)):
-        return None
-
-    machine = machine_of(host)
-    assigned = set(assigned_addresses(machine))
-
-    def is_assigned(name: str) -> bool:
-        return name in assigned or not assigned.isdisjoint(resolve_name(machine, name))
-
-    if any(map(is_assigned, listed)) or not is_assigned(hostname_of(new_url)):
-        return None
-    is_translated = member.health.is_running and machine.can_connect(member.peer_urls[0])
-    return None if is_translated else hostname_of(new_url)
-
-
-def _external_listen_addresses(server: EtcdServer) -> list[str]:
-    return list(dict.fromkeys(address for address, _ in listen_addresses(server) if _is_external(address)))
-
-
-def _is_external(text: str) -> bool:
-    """Whether the text is an IP address at which other hosts can reach this one."""
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return not (address.is_loopback or address.is_unspecified or address.is_link_local)
-
-
-# ---- ports
 
 
 def taken_port(installation: Installation, message_id: str) -> Obstacle | None:

@@ -13,12 +13,13 @@ from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.rounds import Reader, start_readers
 from balsad.balsadm.hosts.stored_copies import list_copies
 from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
-from balsad.balsadm.survey.host_visits import listeners, obstacles
+from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.host_visits.rejected_clients import find_rejected_clients
 from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import position_readers
 from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
+from balsad.balsadm.survey.member_search.installation_search import addresses_if_moved
 
 
 def serving_readers(member: Installation, depth: Depth, *, searches_copies: bool) -> list[Reader]:
@@ -42,7 +43,7 @@ def failing_readers(member: Installation, health: Health, depth: Depth, *, searc
         *_common_readers(member, depth, searches_copies=searches_copies),
         supervisor.state,
         supervisor.diagnosis_log,
-        partial(listeners.addresses_if_moved, member),
+        partial(addresses_if_moved, member),
         partial(obstacles.data_nearby, host),
         *(start_readers(member) if member.running is None or depth is Depth.REPAIR else ()),
         *(position_readers(host) if reads_files else ()),

@@ -37,6 +37,7 @@ from balsad.balsadm.survey.links.check import follow_urls
 from balsad.balsadm.survey.links.identity import with_intended_list
 from balsad.balsadm.survey.links.nodes import Node, port_of, read_nodes, shares_network, tcp_urls
 from balsad.balsadm.survey.links.wanted import wanted_for_first_start, wanted_settings
+from balsad.balsadm.survey.member_search.installation_search import find_unclaimed_servers
 from balsad.balsadm.survey.readings.cluster import Facts, Server
 from balsad.balsadm.survey.readings.corrections import Correction
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, Obstacle
@@ -169,13 +170,8 @@ def _node(member: Server, facts: Facts, *, is_unformed: bool) -> Node:
 
 def _with_only_server(node: Node, host: MemberHost, facts: Facts) -> Node:
     """Take the one server on the host whose `initial-cluster` has a member of this cluster."""
-    listed = {url for member in facts.members for url in member.peer_urls}
     with suppress(Problem):  # the visit has reported that
-        related = []
-        for installed in find_installed(host, with_containers=False):
-            names_a_member = any(url in listed for _, url in installed.initial_peers)
-            if names_a_member and not any(_is_server_of(other, installed, node) for other in facts.members):
-                related.append(installed)
+        related = find_unclaimed_servers(node, host, facts.members)
         if len(related) == 1 and shares_network(host, server := _with_files(related[0], host)):
             return _with_server(node, _host_of(server, host), server, is_running=related[0].is_running)
     return node
@@ -185,14 +181,6 @@ def _with_server(node: Node, host: MemberHost, server: EtcdServer, *, is_running
     """`server` is from `_with_files`, and so is a process only if its stored settings differ or are unknown."""
     stored = None if server.source == f"pid {server.pid}" else server
     return replace(node, host=host, server=server, stored=stored, is_running=is_running)
-
-
-def _is_server_of(other: Server, found: EtcdServer, node: Node) -> bool:
-    """Whether a server on the node's host is another member, and not a copy of that member's settings."""
-    if other.name == node.name or not shares_peer_url(other, found):
-        return False
-    shares_host = not set(map(hostname_of, other.peer_urls)).isdisjoint(map(hostname_of, node.peer_urls))
-    return shares_host or found.is_running
 
 
 def _with_files(server: EtcdServer, host: MemberHost) -> EtcdServer:

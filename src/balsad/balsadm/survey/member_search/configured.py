@@ -22,9 +22,9 @@ def configured_members(session: ClusterSession) -> list[KnownMember]:
     own_urls = {url for server in servers for url in server.peer_urls}
     by_name = {}
     for server in servers:
-        for name, peer_url in server.initial_peers:
-            if peer_url not in own_urls:
-                by_name[name] = KnownMember(name=name, peer_urls=(peer_url,))
+        for member in server.initial_members:
+            if own_urls.isdisjoint(member.peer_urls):
+                by_name[member.name] = member
     for server in servers:
         by_name[server.name] = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
     return [by_name[name] for name in sorted(by_name)]

@@ -26,8 +26,7 @@ from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.output.report import Detail
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.member_search.configured import configured_members
-from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+from balsad.balsadm.survey.member_search.roster import Roster, choose_members, take_roster
 from balsad.balsadm.texts import Note
 
 # ---- 1. which members?
@@ -43,14 +42,14 @@ def list_members(
     roster = take_roster(session, cluster)  # from the API or, failing that, from the members' files
     if response := newest(roster.responses, roster.membership.cluster_id):
         session.check_cluster(response.cluster_id)  # raises if the cluster file has another ID
-    if roster.membership.members:
-        members = [*roster.membership.members, *_possible_members(roster)]
-        listed = (*roster.unstarted, *(response.members if response else ())) if with_unstarted else ()
-        unstarted = {member.id: member for member in listed if not member.name and not is_among(member, members)}
-        return [*members, *(replace(member, name=member.id) for member in unstarted.values())]
-    if configured := configured_members(session):
-        return configured
-    raise Problem("members-not-found", endpoints=", ".join(session.connection.endpoints))
+    members = [*choose_members(session, roster).members, *_possible_members(roster)]
+    if not members:
+        raise Problem("members-not-found", endpoints=", ".join(session.connection.endpoints))
+    if not with_unstarted or not roster.membership.members:
+        return members
+    listed = (*roster.unstarted, *(response.members if response else ()))
+    unstarted = {member.id: member for member in listed if not member.name and not is_among(member, members)}
+    return [*members, *(replace(member, name=member.id) for member in unstarted.values())]
 
 
 def _possible_members(roster: Roster) -> list[KnownMember]:

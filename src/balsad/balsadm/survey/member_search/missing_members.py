@@ -22,7 +22,7 @@ from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.survey.member_search.forced_removal import removed_by_force
-from balsad.balsadm.survey.readings.cluster import address
+from balsad.balsadm.survey.member_search.leads import unadvertised
 from balsad.balsadm.survey.table.actions import RecoverMember
 
 # The `source` of a record is the name of the command that has written it. These are prefixes of such names.
@@ -45,8 +45,7 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     if not any(member.is_healthy for member in members):
         return None  # `no-leader` reports that
 
-    advertised = {address(url) for member in current.members for url in member.client_urls}
-    extra_endpoints = [url for url in config.endpoints if address(url) not in advertised]
+    extra_endpoints = unadvertised(config.endpoints, current.members)
     extra_names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
     file_lists_more = bool(extra_endpoints or extra_names)
     if not file_lists_more:

@@ -4,7 +4,7 @@ A member's db file may have writes that the others have lost, or lack some that 
 revision need not show that, and reading them may need a password. But within one history, no member has reported a
 higher revision than a linearizable read returns afterwards.
 
-`api_facts.py` calls it for `doctor` and `recover`. With the revisions of n1, n2 and n3, after n3 was read again:
+`search.py` calls it for `doctor` and `recover`. With the revisions of n1, n2 and n3, after n3 was read again:
 
     100, 100, 90    a quorum has the writes, so n3 needs a repair: `Facts.behind`
     100, 90, 90     only n1 has them, so the operator must choose: n1 is added to `Facts.second_clusters`

@@ -8,6 +8,11 @@ It takes the first of these that yields members:
     3. the same, with the list in the files of this machine's member in place of the record
     4. a list that can be salvaged from damaged files
 
+`choose_members` continues if none of them does:
+
+    5. a list that the caller has, such as that of a snapshot
+    6. the members in the settings on the endpoints' hosts
+
 The *record* is the member list as balsadm has last seen it. The *evidence* is all that `RosterSearch` has read.
 
 Example of 2: all members are stopped. The only endpoint leads to n1, whose files list n1 and n2. The record is newer,
@@ -17,7 +22,7 @@ too few logs were read to rule out that it has joined, n4 is `unexamined`.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import Problem
@@ -27,6 +32,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.survey.member_files.histories import covers_every_quorum, may_share_history
+from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_evidence import (
     FoundData,
     RosterEvidence,
@@ -75,6 +81,18 @@ def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collectio
         search.adopt_local_list()
         roster = _search_lists(session, search, gone)
     return roster or _build_roster(search.evidence, salvage_member_list(search.evidence.data))
+
+
+def choose_members(
+    session: ClusterSession, roster: Roster, fallback: Callable[[], Membership] = Membership
+) -> Membership:
+    """Return the roster's members, or else those of `fallback`, or else those in the settings. There may be none."""
+    if roster.membership.members:
+        return roster.membership
+    if (listed := fallback()).members:
+        return listed
+    # No db file is left, or `etcdctl backup` has removed the members from it.
+    return Membership(members=tuple(configured_members(session)))
 
 
 def _search_lists(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:

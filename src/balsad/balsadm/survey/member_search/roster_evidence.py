@@ -12,13 +12,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_search.leads import has_endpoint, unadvertised
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,8 @@ class FoundData:
     position: DataPosition
     is_exact: bool
     """False if only its name or port fits the lead, so that it may belong to a neighbour."""
+    installed_name: str | None = None
+    """Its owner's name in the cluster file or in the settings on the host. The member lists may lack that."""
 
     @property
     def cluster_id(self) -> str:
@@ -72,8 +74,6 @@ class RosterEvidence:
     """The leads whose hosts do not respond."""
     unreadable: Mapping[KnownMember, Problem] = field(default_factory=dict)
     """The leads whose hosts respond, but could not be searched, for example for lack of a permission."""
-    installed_names: Mapping[str, str] = field(default_factory=dict)
-    """By member ID: the names in the settings on the hosts."""
     local_endpoints: tuple[str, ...] = ()
     """From `initial-cluster` of this machine's member. Set only if the given endpoints have led to no member."""
     local_list: Membership | None = None
@@ -87,6 +87,19 @@ class RosterEvidence:
     def record(self) -> Membership:
         """The members as this machine has last seen them."""
         return self.saved_record if self.local_list is None else self.local_list
+
+    @property
+    def installed_names(self) -> dict[str, str]:
+        """By member ID: the names in the settings on the hosts."""
+        names = {}
+        for data in self.data:
+            if not data.installed_name:
+                continue
+            if data.position.member_id:
+                names[data.member_id] = data.installed_name
+            elif data.lead.name and not data.lead.own_name:  # it has started, and has lost its data since
+                names[data.lead.id] = data.installed_name
+        return names
 
     def member_lists(self) -> list[Membership]:
         """List the member lists of all clusters, from responses and from files."""
@@ -112,7 +125,7 @@ class RosterEvidence:
 
     def endpoints_without(self, members: Sequence[KnownMember]) -> list[str]:
         """List the endpoints that none of these members advertises."""
-        return [url for url in self.endpoints if not any(has_endpoint(member, url) for member in members)]
+        return unadvertised(self.endpoints, members)
 
     def surplus_endpoints(self, members: Sequence[KnownMember]) -> list[str]:
         """List the endpoints that suggest more members than these.
@@ -125,10 +138,6 @@ class RosterEvidence:
         # Each member without an endpoint may be behind one of them, as behind a proxy.
         hidden = [member for member in members if not self.is_at_an_endpoint(member)]
         return unexplained if len(unexplained) > len(hidden) else []
-
-
-def has_endpoint(member: KnownMember, endpoint: str) -> bool:
-    return address_of(endpoint) in map(address_of, member.client_urls)
 
 
 def only_named(members: Iterable[KnownMember]) -> tuple[KnownMember, ...]:

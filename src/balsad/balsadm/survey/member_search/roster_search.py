@@ -14,8 +14,8 @@ For example, the only endpoint leads to n1's host. The files there list n1 and n
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.loopback import is_loopback
@@ -23,7 +23,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, lists_of
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.wal_replay.salvage import salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -62,8 +62,7 @@ class RosterSearch:
 
         config = session.connection.cluster
         # Prefer the records of the cluster whose ID the cluster file has.
-        own_records = [record for record in session.recorded if session.recorded_id in ("", record.cluster_id)]
-        records = own_records or session.recorded
+        records = lists_of(session.recorded, session.recorded_id) or session.recorded
         self.evidence = RosterEvidence(
             given_endpoints=tuple(session.connection.endpoints),
             host_names=tuple(config.settings.get("hosts", {})) if config else (),
@@ -142,15 +141,13 @@ class RosterSearch:
     def _with_hosts(self, evidence: RosterEvidence, leads: list[KnownMember]) -> RosterEvidence:
         """Read these hosts in parallel, and return the evidence with the results."""
         results = on_all(leads, lambda lead: read_host(self._session, evidence, lead))
-        data, names = list(evidence.data), dict(evidence.installed_names)
-        unreachable, unreadable = dict(evidence.unreachable), dict(evidence.unreadable)
+        data, unreachable, unreadable = list(evidence.data), dict(evidence.unreachable), dict(evidence.unreadable)
         running_pods = []
         for lead, result in zip(leads, results, strict=True):
-            if isinstance(result, ReadHost):
-                data += result.data
-                names.update(result.installed_names)
-            elif isinstance(result, RunningPod):
-                running_pods.append((lead, result.host))
+            if isinstance(result, list):
+                data += result
+            elif isinstance(result, MemberHost):
+                running_pods.append((lead, result))
             elif isinstance(result, HostUnreachable):
                 unreachable[lead] = result
             else:
@@ -158,7 +155,7 @@ class RosterSearch:
         for lead, host in running_pods:  # their API is asked here, because only this thread may use the client
             (position,) = read_positions([host], or_ask=self._cluster)
             data.append(FoundData(lead, host, position, is_exact=True))
-        return replace(evidence, data=data, installed_names=names, unreachable=unreachable, unreadable=unreadable)
+        return replace(evidence, data=data, unreachable=unreachable, unreadable=unreadable)
 
 
 # ---- where to look next
@@ -231,24 +228,13 @@ def _endpoint_as_lead(url: str) -> KnownMember:
 # ---- reading one host
 
 
-@dataclass(frozen=True, slots=True)
-class ReadHost:
-    """The data directories to which a lead points; none if the host has none."""
+def read_host(
+    session: ClusterSession, evidence: RosterEvidence, lead: KnownMember
+) -> list[FoundData] | MemberHost | Problem:
+    """Read the data directories to which a lead points, or return why that has failed. It can run in a thread.
 
-    data: Sequence[FoundData] = ()
-    installed_names: Mapping[str, str] = field(default_factory=dict)
-    """By member ID: the name of the data's owner, which the member lists may lack."""
-
-
-@dataclass(frozen=True, slots=True)
-class RunningPod:
-    """A member whose files cannot be read while it runs."""
-
-    host: MemberHost
-
-
-def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMember) -> ReadHost | RunningPod | Problem:
-    """Read the data directories to which a lead points, or return why that has failed. It can run in a thread."""
+    For a pod whose files cannot be read while it runs, it returns the host.
+    """
     settings = session.connection.host_settings(lead.name)
     if lead.name in evidence.endpoints:  # it leads to its own host, which for a loopback address is this machine
         settings["endpoints"] = lead.name
@@ -261,19 +247,14 @@ def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMemb
         hosts = [installation.host_with_data()] if is_exact else find_any_data(lead.name, lead.peer_urls, settings)
         positions = read_positions(hosts)
     except FilesInUse:
-        return RunningPod(installation.host)
+        return installation.host
     except Problem as problem:
         return problem
     if isinstance(installation.problem, PermissionMissing) and not hosts:
         return installation.problem  # the data may be in the place that could not be read
 
-    data = [FoundData(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]
-    if is_exact and (name := _installed_name(evidence, lead, installation)):  # then there is exactly one directory
-        if data[0].position.member_id:
-            return ReadHost(data, {data[0].member_id: name})
-        if lead.name and not lead.own_name:  # it has started, and has lost its data since
-            return ReadHost(data, {lead.id: name})
-    return ReadHost(data)
+    name = _installed_name(evidence, lead, installation) if is_exact else None
+    return [FoundData(lead, host, position, is_exact, name) for host, position in zip(hosts, positions, strict=True)]
 
 
 def _installed_name(evidence: RosterEvidence, lead: KnownMember, installation: Installation) -> str | None:

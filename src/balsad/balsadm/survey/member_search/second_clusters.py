@@ -10,21 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
 
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.survey.member_search.leads import recent_members, unadvertised
 from balsad.balsadm.survey.member_search.second_cluster_reports import with_reports
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     Unread,
-    address,
 )
-
-_RECORDS_ASKED: Final = 3
-"""How many of the last recorded member lists supply former addresses."""
 
 
 def with_second_clusters(
@@ -35,10 +31,10 @@ def with_second_clusters(
     `asks_former`: also ask at the addresses of former members, which is slow if their hosts are off.
     `related` are the endpoints of servers whose settings or files name this cluster's members.
     """
-    unexplained = _unadvertised(facts, facts.endpoints)
-    urls = [*unexplained, *_suspect_endpoints(facts), *_unadvertised(facts, related)]
+    unexplained = unadvertised(facts.endpoints, facts.members)
+    urls = [*unexplained, *_suspect_endpoints(facts), *unadvertised(related, facts.members)]
     if asks_former:
-        urls += _unadvertised(facts, _former_endpoints(session))
+        urls += unadvertised(_former_endpoints(session), facts.members)
     if not urls:
         return facts
     results = session.call(ask_servers(session.client, urls))
@@ -62,7 +58,7 @@ def _with_unexplained_endpoints(
     second_cluster_ids = [report.id for report in reports if report.endpoint in second_cluster_endpoints]
 
     cluster_ids, unread = {}, list(facts.unread)
-    for url in _unadvertised(facts, facts.endpoints):
+    for url in unadvertised(facts.endpoints, facts.members):
         result = results[url]
         if isinstance(result, ServerReport):
             if result.id not in second_cluster_ids:
@@ -73,11 +69,6 @@ def _with_unexplained_endpoints(
 
 
 # ---- where to ask
-
-
-def _unadvertised(facts: Facts, urls: Sequence[str]) -> list[str]:
-    advertised = {address(url) for member in facts.members for url in member.client_urls}
-    return [url for url in urls if address(url) not in advertised]
 
 
 def _suspect_endpoints(facts: Facts) -> list[str]:
@@ -95,11 +86,8 @@ def _suspect_endpoints(facts: Facts) -> list[str]:
 
 
 def _former_endpoints(session: ClusterSession) -> list[str]:
-    """List where earlier members have served. A host that was declared lost may return, and its member with it."""
-    urls: list[str] = []
-    for record in session.recorded[-_RECORDS_ASKED:]:
-        for member in record.members:
-            urls += member.client_urls[:1]
+    """List where earlier members have served."""
+    urls = [url for member in recent_members(session) for url in member.client_urls[:1]]
     if session.connection.detected is not None:
         urls += session.connection.detected.initial_endpoints
     return urls

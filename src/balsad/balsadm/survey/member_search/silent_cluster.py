@@ -1,6 +1,6 @@
 """Finds and probes the members of a cluster whose endpoints do not supply the member list.
 
-`cluster_survey.py` calls `find_members`, and passes the result to `probe_known`. Example: the only endpoint is n1,
+`search.py` calls `find_members`, and passes the result to `probe_known`. Example: the only endpoint is n1,
 which is stopped. Its files, or the record (the list that balsadm has last seen), also name n2 and n3. If one of those
 responds, it is added to the session's endpoints, and supplies the current list.
 """
@@ -31,18 +31,15 @@ def find_members(sources: SurveyInputs, depth: Depth, gone: Collection[str] = ()
         return recorded
     # Imported late, so that `status` of a serving cluster starts quickly.
     from balsad.balsadm.cluster.cluster_client import ClusterClient
-    from balsad.balsadm.survey.member_search.configured import configured_members
-    from balsad.balsadm.survey.member_search.roster import take_roster
+    from balsad.balsadm.survey.member_search.roster import Roster, choose_members, take_roster
 
     urls = session.connection.endpoints
     announce_visits(sources, depth, [url for url in urls if not (gone and routes.is_unreachable(url))])
+    roster = Roster()
     with suppress(Problem, OSError):  # the visit to each member's host follows, and reports what cannot be read there
         roster = take_roster(session, ClusterClient(session.client, session.loop, session), gone)
-        if roster.membership.members:
-            return replace(roster.membership, members=(*roster.membership.members, *roster.unstarted))
-    if recorded.members:
-        return recorded
-    return Membership(members=tuple(configured_members(session)))
+    known = choose_members(session, roster, lambda: recorded)
+    return replace(known, members=(*known.members, *roster.unstarted))
 
 
 def searches_hosts(session: ClusterSession, depth: Depth) -> bool:

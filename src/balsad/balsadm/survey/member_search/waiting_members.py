@@ -37,6 +37,7 @@ from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import HostSkipped, on_all
 from balsad.balsadm.survey.inputs import Depth, SurveyInputs
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_search.leads import unlisted_here
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.survey.readings.cluster import Facts, OpenRepair, Unread
@@ -262,18 +263,16 @@ def _running_operation(sources: SurveyInputs, servers: Sequence[ServerRecords], 
 
 def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[KnownMember]:
     """List this machine's servers that are set up for the cluster, and are not among its members."""
-    detected = session.connection.detected
-    if detected is not None:
-        servers = [KnownMember(name=detected.member, peer_urls=detected.peer_urls)]
-    else:
-        # The cluster was not found through a local server. Search the installed ones for a present or past peer URL.
-        known = [*facts.members, *(old for record in session.recorded for old in record.members)]
-        peer_urls = {url for member in known for url in member.peer_urls}
-        servers = []
-        with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
-            for installed in find_installed():
-                if peer_urls.intersection([*installed.peer_urls, *(url for _, url in installed.initial_peers)]):
-                    servers.append(KnownMember(name=installed.name, peer_urls=installed.peer_urls))
+    if session.connection.detected is not None:
+        return list(filter(None, [unlisted_here(session, facts.members)]))
+    # The cluster was not found through a local server. Search the installed ones for a present or past peer URL.
+    known = [*facts.members, *(old for record in session.recorded for old in record.members)]
+    peer_urls = {url for member in known for url in member.peer_urls}
+    servers = []
+    with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
+        for installed in find_installed():
+            if peer_urls.intersection([*installed.peer_urls, *(url for _, url in installed.initial_peers)]):
+                servers.append(KnownMember(name=installed.name, peer_urls=installed.peer_urls))
     return [server for server in servers if server.peer_urls and not is_among(server, facts.members)]
 
 

@@ -1,4 +1,4 @@
-"""Finds the servers that a rebuild must stop, and their hosts. Changes nothing.
+"""Finds the hosts of the servers that a rebuild must stop, which `survey/member_search` lists. Changes nothing.
 
 An old member that is overlooked may have the newest data, or keep serving old data beside the new cluster. So each one
 must be reached, unless the operator has declared it lost with --gone.
@@ -29,7 +29,6 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.identity import is_among
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD, quorum_of
 from balsad.balsadm.hosts.detection import with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -41,11 +40,15 @@ from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
 from balsad.balsadm.operations.rebuild.refusals.distributions import refuse_distribution
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.member_search.configured import configured_members
+from balsad.balsadm.survey.member_search.leads import has_endpoint
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
-from balsad.balsadm.survey.member_search.roster import Roster, take_roster
-from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint
-from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
+from balsad.balsadm.survey.member_search.old_servers import (
+    list_old_servers,
+    name_of_responder,
+    unstopped_majority,
+    with_names,
+)
+from balsad.balsadm.survey.member_search.roster import Roster, choose_members, take_roster
 from balsad.balsadm.survey.table.actions import MoveToAddress
 
 
@@ -86,9 +89,9 @@ class HostFinder:
         if roster.in_use and access is not None and access.open_unless_dry_run(roster.in_use):
             roster = take_roster(self.session, self.cluster, gone)
 
-        old_cluster = roster.membership if roster.membership.members else fallback and self._with_names(fallback)
-        if old_cluster is None or not old_cluster.members:  # no db file is left, or `etcdctl backup` has removed them
-            old_cluster = Membership(members=tuple(configured_members(self.session)))
+        old_cluster = choose_members(
+            self.session, roster, lambda: with_names(self.session, fallback or Membership(), gone)
+        )
         if not old_cluster.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
         self._refuse_gone_that_responds(old_cluster, roster)
@@ -96,41 +99,10 @@ class HostFinder:
             _, first_failure = roster.unexamined[0]
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
-        # A fix by hand can drop a server from the member list and leave it running with its data: a stray.
-        other_servers = (
-            *self._peers_of_source(roster),
-            *roster.strays,
-            *roster.declared_gone,
-            *self._waiting(old_cluster),
-        )
-        unlisted = {member.name: member for member in other_servers if member.name not in old_cluster.names}
-        members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)
+        members = list_old_servers(self.session, roster, old_cluster, gone, self.request.source_member)
         self._warn_of_unreadable_hosts(roster, members)
         self._warn_of_loopback_urls(roster)
-        return FoundMembers(with_defined_members(replace(old_cluster, members=tuple(members))), roster)
-
-    def _with_names(self, listed: Membership) -> Membership:
-        """Give the members that a snapshot has without a name the one in the settings on their hosts."""
-
-        def named(member: KnownMember) -> KnownMember:
-            is_asked = not member.own_name and member.id not in self.request.action.gone
-            server = inspect_member(self.session, member).server if is_asked else None
-            return member if server is None else replace(member, name=server.name)
-
-        return replace(listed, members=tuple(on_all(listed.members, named)))
-
-    def _waiting(self, known: Membership) -> list[KnownMember]:
-        """List the members that an earlier rebuild has stopped and not added. No member list has them."""
-        if known.index < REVISIONS_AHEAD:  # a rebuild also raises the Raft index
-            return []
-        present = [member for member in known.members if member.name not in self.request.action.gone]
-        former = []
-        if not present and (config := self.session.connection.cluster):  # only the hosts that wait have the record
-            former = [member for listed in self.session.recorded[-2:] for member in listed.members]
-            former += [KnownMember(name=name) for name in config.settings.get("hosts", {})]
-        former = [member for member in former if member.name not in known.names]
-        record = read_cluster_record(self.session, present, known.cluster_id, former)
-        return [] if record is None or record.rebuild is None else record.rebuild.missing_from(known.members)
+        return FoundMembers(with_defined_members(replace(old_cluster, members=members)), roster)
 
     def _warn_of_unreadable_hosts(self, roster: Roster, members: Sequence[KnownMember]) -> None:
         """Name, once, each host that may hide a further server. The members' own hosts are checked by `find_hosts`."""
@@ -158,18 +130,10 @@ class HostFinder:
                     "peer-url", about=member.name, remedy=remedy, state="loopback", url=member.peer_urls[0]
                 )
 
-    def _peers_of_source(self, roster: Roster) -> list[KnownMember]:
-        """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""
-        source = self.request.source_member
-        for response in roster.responses:
-            if source and _name_of_responder(response, response.members) == source:
-                return [member for member in response.members if member.name]
-        return []
-
     def _refuse_gone_that_responds(self, known: Membership, roster: Roster) -> None:
         """Refuse --gone for a member that still responds. It would not be stopped, and its data would be ignored."""
         for response in roster.responses:
-            name = _name_of_responder(response, known.members)
+            name = name_of_responder(response, known.members)
             if response.cluster_id == known.cluster_id and name in self.request.action.gone:
                 raise Problem("gone-answers", code=REFUSED, name=name, endpoint=response.source).suggest(
                     balsadm("doctor")
@@ -194,16 +158,7 @@ class HostFinder:
         """
         if not self.request.names_members:
             return []
-        member_lists = [*self.serving_lists, *self.session.recorded[-1:]]
-        if recorded_id := self.session.recorded_id:  # the cluster file says which cluster is meant
-            member_lists = [listed for listed in member_lists if listed.cluster_id == recorded_id]
-        old = newest(member_lists)
-        if old is None:
-            return []
-        voters = [member for member in old.members if not member.is_learner]
-        stopped_urls = {url for host in hosts for url in (*host.peer_urls, *host.client_urls)}
-        unlisted = [voter for voter in voters if stopped_urls.isdisjoint((*voter.peer_urls, *voter.client_urls))]
-        return unlisted if len(unlisted) >= quorum_of(len(voters)) else []
+        return unstopped_majority(self.session, self.serving_lists, hosts)
 
     # ---- hosts
 
@@ -242,7 +197,7 @@ class HostFinder:
     def _refuse_distribution(self, members: Sequence[KnownMember], roster: Roster) -> None:
         """Refuse the members of k3s or a similar product with that product's own procedure."""
         response = newest(roster.responses, self.session.recorded_id)
-        responding = None if response is None else _name_of_responder(response, members)
+        responding = None if response is None else name_of_responder(response, members)
         refuse_distribution(
             on_all(members, lambda member: inspect_member(self.session, member)),
             export=self.request.export,
@@ -257,8 +212,3 @@ class HostFinder:
         name_list, retry = ",".join(names), self.output.retry_with()
         problem = HostSilent("host-silent", code=REFUSED, **failure.facts | {"member": name_list})
         return problem.suggest(retry, retry.with_arguments(f"--gone={name_list}"))
-
-
-def _name_of_responder(response: Membership, members: Sequence[KnownMember]) -> str | None:
-    """Return the name of the member that has sent this member list; None if it is not among `members`."""
-    return next((member.name for member in members if member.id == response.responder_id), None)

@@ -1,7 +1,7 @@
-"""Reads the data directories of the members in the member list, as copies.
+"""Reads the data directories of the servers that `member_search` has found, as copies.
 
-search.py calls this for the failed members, and then for the `competing_members`. The survey has already read the files
-of the former into `member.host.position`, which is None for the others.
+search.py calls this for the failed members, then for the `competing_members`, and last for the unlisted servers. The
+survey has already read the files of the first into `member.host.position`, which is None for the others.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import DataDirDiffers
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_search.unlisted_servers import Standing, identify_lead
 from balsad.balsadm.survey.readings.cluster import Server
 from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState
@@ -70,3 +72,25 @@ def report_other_data_dirs(context: SearchContext) -> None:
         problem = context.installations[member.name].problem if member.name in context.installations else None
         if isinstance(problem, DataDirDiffers):
             context.report_omission(member.name, member.host.reason)
+
+
+def read_unlisted(context: SearchContext, lead: Installation) -> tuple[Standing, ReadCopy | None]:
+    """Identify an unlisted server, and sample its data if it is a former member. One that cannot be read is skipped."""
+    host = lead.host
+    label = f"{host.name} ({host.place})"
+    with context.skipping(label):  # a failed read ends the block, and is recorded for the report
+        standing, position = identify_lead(context.facts, lead)
+        if position is None:
+            return standing, None
+        if standing is not Standing.UNRELATED:
+            read = reading.of_server(CopyKind.UNLISTED, host, position)
+            if standing is Standing.SUPERSEDED:  # only its path can select its data
+                copy = replace(read.copy, kind=CopyKind.DIRECTORY, name=reading.name_of_path(host, read.copy.path))
+            else:
+                copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)
+            return standing, replace(read, copy=copy)
+        if position.has_files and not position.has_log:  # only a log would show their cluster
+            context.report_omission(label, position.reason)
+        elif position.has_writes:
+            context.report_omission(label, context.sources.output.text("copy.foreign"))
+    return Standing.UNRELATED, None

@@ -10,22 +10,28 @@ etcd, and `OnlyOtherMembers` that it has only the settings of other members.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import ipaddress
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
+from balsad.balsadm.cluster.identity import Addressed, shares_peer_url
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.local_clusters import find_installed
-from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.network import assigned_addresses, resolve_name
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import ssh_to
-from balsad.balsadm.survey.host_visits import listeners
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     Server,
@@ -67,7 +73,7 @@ def find_installation(
 
 def _has_moved(member: Server, installation: Installation) -> bool:
     """Whether the host lacks an address at which the member listens, or it and the settings have a new address."""
-    return bool(listeners.addresses_if_moved(installation) or listeners.configured_address(member, installation))
+    return bool(addresses_if_moved(installation) or configured_address(member, installation))
 
 
 def addresses_in_settings(member: Server, installations: Iterable[Installation]) -> list[str]:
@@ -100,6 +106,28 @@ def find_stopped_namesake(member: Server, unmatched: Installation) -> Installati
     return None
 
 
+def find_unclaimed_servers(member: Addressed, host: MemberHost, members: Sequence[Server]) -> list[EtcdServer]:
+    """List the servers on a member's host that name this cluster in `initial-cluster`, and are no other member.
+
+    A wrong URL may keep an inspection from recognizing the member's own. Raises Problem.
+    """
+    listed = {url for other in members for url in other.peer_urls}
+    unclaimed = []
+    for installed in find_installed(host, with_containers=False):
+        names_a_member = any(url in listed for _, url in installed.initial_peers)
+        if names_a_member and not any(_is_server_of(other, installed, member) for other in members):
+            unclaimed.append(installed)
+    return unclaimed
+
+
+def _is_server_of(other: Server, found: EtcdServer, member: Addressed) -> bool:
+    """Whether a server on the member's host is another member, and not a copy of that member's settings."""
+    if other.name == member.name or not shares_peer_url(other, found):
+        return False
+    shares_host = not set(map(hostname_of, other.peer_urls)).isdisjoint(map(hostname_of, member.peer_urls))
+    return shares_host or found.is_running
+
+
 def possible_new_hosts(member: Server, problem: Problem, facts: Facts) -> list[str]:
     """List the addresses at which to look for a member that was not found at its own."""
     if isinstance(problem, HostUnreachable):
@@ -113,3 +141,56 @@ def possible_new_hosts(member: Server, problem: Problem, facts: Facts) -> list[s
     silent = [other for other in facts.members if not other.responds and other.peer_urls]
     addresses = {hostname_of(other.peer_urls[0]) for other in silent} - set(map(hostname_of, member.peer_urls))
     return [_THIS_MACHINE, *sorted(addresses)]
+
+
+# ---- whether a host has moved. These functions raise Problem.
+
+
+def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
+    """Return the host's addresses if it lacks one at which the member listens, and otherwise none."""
+    server, host = installation.server, installation.host
+    if server is None or not supervisor_of(host).runs_on_host(server):
+        return ()
+    needed = _external_listen_addresses(server)
+    if not needed:
+        return ()
+    assigned = assigned_addresses(machine_of(host))
+    if set(needed) <= set(assigned):
+        return ()
+    return tuple(address for address in assigned if _is_external(address))
+
+
+def configured_address(member: Server, installation: Installation) -> str | None:
+    """Return the address to which both the host and the member's settings have moved, unlike the member list."""
+    server, host = installation.server, installation.host
+    if server is None or not server.peer_urls or not supervisor_of(host).runs_on_host(server):
+        return None
+    listed, new_url = set(map(hostname_of, member.peer_urls)), server.peer_urls[0]
+    has_listed_address = not listed.isdisjoint(map(hostname_of, server.peer_urls))
+    was_reached_at_listed_address = bool(host.ssh) and SshAddress.parse(host.ssh).host in listed
+    if not listed or has_listed_address or was_reached_at_listed_address or is_loopback(hostname_of(new_url)):
+        return None
+
+    machine = machine_of(host)
+    assigned = set(assigned_addresses(machine))
+
+    def is_assigned(name: str) -> bool:
+        return name in assigned or not assigned.isdisjoint(resolve_name(machine, name))
+
+    if any(map(is_assigned, listed)) or not is_assigned(hostname_of(new_url)):
+        return None
+    is_translated = member.health.is_running and machine.can_connect(member.peer_urls[0])
+    return None if is_translated else hostname_of(new_url)
+
+
+def _external_listen_addresses(server: EtcdServer) -> list[str]:
+    return list(dict.fromkeys(address for address, _ in listen_addresses(server) if _is_external(address)))
+
+
+def _is_external(text: str) -> bool:
+    """Whether the text is an IP address at which other hosts can reach this one."""
+    try:
+        address = ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return not (address.is_loopback or address.is_unspecified or address.is_link_local)
