@@ -7,7 +7,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     detection.py       the list of supervisors; asks each which servers it has, and whether it controls a member
     supervisors/       one module or package for each kind of host, behind one interface
     transport/         the one remote call
-    rounds.py          the facts that are asked together; survey_cache.py keeps their answers
+    rounds.py          the facts that are asked together; transport/reading.py keeps their answers
     model/             plain values: hosts, installations, servers, settings and their syntax
 
     data_transfer.py, placement.py    fetch a member's data, and put new data in its place
