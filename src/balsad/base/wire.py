@@ -11,19 +11,19 @@ from typing import Final
 
 
 def _two_bytes(bit: int) -> list[bytes]:
-    """Two bytes for every number below 2**14: seven bits and a continuation bit, seven bits and `bit`."""
-    both = bytearray(2 << 14)
-    both[::2] = bytes(range(128, 256)) * 128
-    both[1::2] = b"".join(bytes((high | bit,)) * 128 for high in range(128))
-    table = bytes(both)
-    return [table[at : at + 2] for at in range(0, len(table), 2)]
+    """Two bytes for every number from 2**7 below 2**14: seven bits and a continuation bit, seven bits and `bit`."""
+    # Every program runs this at its start, and `split` is much faster than a loop. Only the separators are zero.
+    table = bytearray(3 * 127 * 128 - 1)
+    table[::3] = bytes(range(128, 256)) * 127
+    table[1::3] = b"".join(bytes((high | bit,)) * 128 for high in range(1, 128))
+    return bytes(table).split(b"\0")
 
 
 # Strings for every number below 2**14: LAST ends a varint, MORE carries the continuation bit,
 # so a number below 2**28 costs two look-ups. Loops over numbers that grow look up the low 14 bits
 # and keep the rest.
-LAST: Final[list[bytes]] = [bytes((i,)) for i in range(128)] + _two_bytes(0)[128:]
-MORE: Final[list[bytes]] = _two_bytes(128)
+LAST: Final[list[bytes]] = [bytes((i,)) for i in range(128)] + _two_bytes(0)
+MORE: Final[list[bytes]] = [bytes((128 | i, 128)) for i in range(128)] + _two_bytes(128)
 
 UINT64_MASK: Final = 0xFFFFFFFFFFFFFFFF
 _FIELD_NUMBER_MAX: Final = (1 << 29) - 1

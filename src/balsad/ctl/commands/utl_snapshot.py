@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from balsad.base.startup import importing
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_BAD_FEATURE, Failure, expect
 from balsad.ctl.context import Context
 from balsad.ctl.layouts import AUTO, Layout
@@ -36,6 +37,7 @@ def status(context: Context, args: list[str]) -> None:
     printer.snapshot_status(snapshot_status(args[0]))
 
 
+@importing()  # Nearly all objects come from imports, which are spread over the work.
 def restore(context: Context, args: list[str]) -> None:
     """Create a data directory from a snapshot file."""
     flags = context.flags

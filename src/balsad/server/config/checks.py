@@ -1,6 +1,6 @@
 """Configuration validation, in etcd's order and with its error messages.
 
-Source: etcd server/embed/config.go Validate, server/embed/etcd.go, server/config/config.go VerifyBootstrap.
+Source: etcd server/embed/config.go Validate, server/embed/etcd.go.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from typing import Final
 from balsad.base.go.cipher_suites import CIPHER_SUITES, TLS13_SUITES
 from balsad.base.go.durations import HOUR, format_seconds, parse_duration
 from balsad.base.go.quote import quote_go
+from balsad.server.config.initial_cluster import check_founder, check_joiner
 from balsad.server.config.server_config import EXISTING, NEW, PERIODIC, REVISION, ConfigError, ServerConfig, StartError
-from balsad.server.config.urls import Url, format_url_map, is_ip, is_loopback, split_host_port
+from balsad.server.config.urls import Url, is_ip, is_loopback
 
 ELECTION_MS_MAX: Final = 50_000
 SAMPLING_RATE_MAX: Final = 1_000_000
@@ -195,87 +196,18 @@ def compaction_retention(mode: str, retention: str) -> int:
 
 
 def check_bootstrap(config: ServerConfig, resolve: Callable[[str], str]) -> None:
-    """Check that the initial cluster has this member, with the URLs that it advertises.
-
-    `resolve` turns `host:port` with a host name into `ip:port` or raises OSError. Used when bootstrapping a new
-    cluster. Raises: StartError.
-    """
-    cluster = config.initial_cluster_urls()
-    _check_named(config.name, cluster)
-    _check_advertises_its_part(config, cluster[config.name], resolve)
-    _check_no_duplicates(cluster)
+    """Check the initial cluster of a member that bootstraps a new cluster; see `check_founder`. Raises: StartError."""
+    try:
+        check_founder(config.name, config.initial_advertise_peer_urls, config.initial_cluster_urls(), resolve)
+    except ValueError as problem:
+        raise StartError(str(problem)) from None
 
 
 def check_join(config: ServerConfig) -> None:
     """Check the initial cluster of a member that joins an existing cluster. Raises: StartError."""
-    cluster = config.initial_cluster_urls()
-    _check_named(config.name, cluster)
-    _check_no_duplicates(cluster)
+    try:
+        check_joiner(config.name, config.initial_cluster_urls())
+    except ValueError as problem:
+        raise StartError(str(problem)) from None
     if config.discovery:
         raise StartError("discovery URL should not be set when joining existing initial cluster")
-
-
-def _check_named(name: str, cluster: dict[str, tuple[Url, ...]]) -> None:
-    if name not in cluster:
-        raise StartError(f"couldn't find local name {quote_go(name)} in the initial cluster configuration")
-
-
-def _check_no_duplicates(cluster: dict[str, tuple[Url, ...]]) -> None:
-    urls = [str(url) for group in cluster.values() for url in group]
-    if len(set(urls)) != len(urls):
-        raise StartError(f"initial cluster {format_url_map(cluster)} has duplicate url")
-
-
-def _check_advertises_its_part(config: ServerConfig, part: tuple[Url, ...], resolve: Callable[[str], str]) -> None:
-    """Check that the advertised peer URLs equal `part`, this member's URLs in --initial-cluster. Raises: StartError."""
-    advertised = config.initial_advertise_peer_urls
-    reason = _difference(advertised, part, resolve)
-    if not reason:
-        return
-    missing = ",".join(f"{config.name}={url}" for url in part if url not in advertised)
-    listed = ",".join(map(str, advertised))
-    if missing:
-        raise StartError(
-            f"--initial-cluster has {missing} but missing from --initial-advertise-peer-urls={listed} ({reason})"
-        )
-    named = format_url_map({config.name: advertised})
-    extra = ",".join(str(url) for url in advertised if url not in part)
-    if extra:
-        raise StartError(f"--initial-advertise-peer-urls has {extra} but missing from --initial-cluster={named}")
-    raise StartError(f"failed to resolve {listed} to match --initial-cluster={named} ({reason})")
-
-
-def _difference(left: tuple[Url, ...], right: tuple[Url, ...], resolve: Callable[[str], str]) -> str:
-    """The difference between two lists of URLs by their addresses; empty if there is none."""
-    if len(left) != len(right):
-        return f"len({_quote_all(left)}) != len({_quote_all(right)})"
-    if sorted(map(str, left)) == sorted(map(str, right)):
-        # Not resolved: the names may exist only inside the cluster, or only once this member runs.
-        return ""
-    try:
-        pairs = zip(_resolved(left, resolve), _resolved(right, resolve), strict=True)
-    except StartError as problem:
-        return str(problem)
-    for left_url, right_url in pairs:
-        if left_url != right_url:
-            return f"resolved urls: {quote_go(left_url)} != {quote_go(right_url)}"
-    return ""
-
-
-def _resolved(urls: tuple[Url, ...], resolve: Callable[[str], str]) -> list[str]:
-    texts = []
-    for url in urls:
-        if url.is_unix or url.host == "localhost" or is_ip(url.host):
-            texts.append(str(url))
-            continue
-        try:
-            address = resolve(url.address)
-        except OSError as problem:
-            raise StartError(f"failed to resolve {quote_go(str(url))} ({problem})") from None
-        split_host_port(address)
-        texts.append(str(url).replace(url.address, address, 1))
-    return sorted(texts)
-
-
-def _quote_all(urls: tuple[Url, ...]) -> str:
-    return "[" + " ".join(quote_go(str(url)) for url in urls) + "]"

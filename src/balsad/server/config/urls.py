@@ -149,7 +149,8 @@ def is_loopback(host: str) -> bool:
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _SCHEME: Final = re.compile(r"[a-zA-Z][a-zA-Z0-9+.-]*:")
-_HOST_REFUSED: Final = re.compile(r"[^a-zA-Z0-9\-_.~$&+,:;=!'()*\[\]<>\"%\x80-\U0010ffff]")
+# Only ASCII is refused. A negated class with a range of all other characters would take milliseconds to compile.
+_HOST_REFUSED: Final = re.compile(r"(?=[\x00-\x7f])[^a-zA-Z0-9\-_.~$&+,:;=!'()*\[\]<>\"%]")
 _ESCAPE: Final = re.compile(r"%(?![0-9a-fA-F]{2})")
 _PORT: Final = re.compile(r":[0-9]*")
 

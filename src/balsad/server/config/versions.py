@@ -6,7 +6,8 @@ behaviour.
 
 from __future__ import annotations
 
-import platform
+import os
+import sys
 from dataclasses import dataclass
 from typing import Final
 
@@ -98,7 +99,7 @@ MIN_CLUSTER_VERSION: Final = "3.0.0"
 API_VERSION: Final = "3.5"
 
 GIT_SHA: Final = f"none (balsad {balsad.__version__})"
-GO_VERSION: Final = f"none (Python {platform.python_version()})"
+GO_VERSION: Final = f"none (Python {sys.version.split()[0]})"
 """The labels are etcd's, because scripts parse them; the values describe balsad."""
 
 
@@ -122,11 +123,11 @@ _GO_ARCHITECTURES: Final = {
 
 
 def go_os() -> str:
-    return platform.system().lower()
+    return os.uname().sysname.lower()
 
 
 def go_arch() -> str:
-    machine = platform.machine()
+    machine = os.uname().machine
     return _GO_ARCHITECTURES.get(machine, machine)
 
 

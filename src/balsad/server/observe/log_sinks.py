@@ -6,9 +6,7 @@ Source: etcd server/embed/config_logging.go, gopkg.in/natefinch/lumberjack.v2, g
 from __future__ import annotations
 
 import contextlib
-import gzip
 import os
-import shutil
 import socket
 import struct
 import sys
@@ -160,6 +158,9 @@ class RotatingSink(RotatingFile):
 
 
 def _compress(path: Path) -> None:
+    import gzip  # rarely needed, and slow to import
+    import shutil
+
     packed = path.with_name(f"{path.name}.gz")
     with path.open("rb") as source, gzip.open(packed, "wb") as target:
         shutil.copyfileobj(source, target)

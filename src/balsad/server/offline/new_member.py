@@ -10,10 +10,9 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.config.checks import check_bootstrap
+from balsad.server.config.initial_cluster import check_founder
 from balsad.server.config.resolve import resolve_patiently
-from balsad.server.config.server_config import ServerConfig, StartError
-from balsad.server.config.urls import format_url_map, parse_url_map, parse_urls
+from balsad.server.config.urls import parse_url_map, parse_urls
 from balsad.server.config.versions import ETCD_VERSION
 from balsad.server.membership.cluster import Cluster
 from balsad.server.membership.ids import format_id
@@ -30,7 +29,6 @@ from balsad.server.storage.bolt.reach import unreachable_pages
 from balsad.server.storage.snap import Snapshotter
 from balsad.server.storage.wal.record import WalSnapshot, encode_metadata
 from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
-from balsad.server.v2store.recovery import recover
 from balsad.server.v2store.saved import save as save_tree
 from balsad.server.v2store.store import CLUSTER_NAMESPACE
 from balsad.server.v2store.store import Store as V2Store
@@ -54,19 +52,13 @@ def found_cluster(options: RestoreOptions, resolve: Callable[[str], str] | None)
     try:
         peer_urls = parse_urls(options.initial_advertise_peer_urls.split(","))
         peers_by_name = parse_url_map(options.initial_cluster)
-        config = ServerConfig(
-            name=options.name,
-            initial_advertise_peer_urls=peer_urls,
-            initial_cluster=format_url_map(peers_by_name),
-            initial_cluster_token=options.initial_cluster_token,
-        )
-        check_bootstrap(config, resolve_patiently if resolve is None else resolve)
+        check_founder(options.name, peer_urls, peers_by_name, resolve_patiently if resolve is None else resolve)
         cluster = Cluster.from_initial(
             {name: [str(url) for url in urls] for name, urls in peers_by_name.items()},
             options.initial_cluster_token,
             server_version=Version.parse(ETCD_VERSION),
         )
-    except (ValueError, StartError) as problem:
+    except ValueError as problem:
         raise OpsError(str(problem)) from problem
     member = cluster.member_by_name(options.name)
     assert member is not None, "the checks found its name"
@@ -151,6 +143,8 @@ def write_log(
     """
     tree = V2Store()
     if saved_tree:
+        from balsad.server.v2store.recovery import recover  # `etcdutl snapshot restore` has no tree
+
         recover(tree, saved_tree)
         # Remove the old cluster's membership from the tree.
         for node in tree.get(CLUSTER_NAMESPACE, in_order=True).node.nodes or ():
