@@ -15,7 +15,7 @@ Other rows are left to `restore`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import repeat
+from itertools import chain, repeat
 from struct import Struct
 from struct import error as StructError
 from typing import Any, Final
@@ -33,10 +33,10 @@ _heads: Final[dict[tuple[int, int], Struct]] = {}
 
 
 def _head_struct(key_size: int, varint_size: int) -> Struct:
-    """The format of a row's first part: main, sub, tag and size of the key, the key, and the three numbers."""
+    """The format of a row's first part: main, sub, tag and size of the key, the key, and the three tagged numbers."""
     head = _heads.get((key_size, varint_size))
     if head is None:
-        head = Struct(f">QxQ2s{key_size}sB{varint_size}sB{varint_size}s2s")
+        head = Struct(f">QxQ2s{key_size}s{2 * varint_size + 4}s")
         _heads[key_size, varint_size] = head
     return head
 
@@ -121,21 +121,21 @@ def _parse(rows: bytes, starts: list[int], key_size: int, varint_size: int) -> P
     if key_size >= _LONG_KEY:
         return None
     try:
-        # Unpack each row, and transpose the result into one tuple for each field.
+        # The five fields of each row, one after the other.
         heads = map(_head_struct(key_size, varint_size).unpack_from, repeat(rows), starts)
-        mains, subs, tags, keys, create_tags, creates, mod_tags, mods, versions = zip(*heads, strict=True)
+        fields: list[Any] = list(chain.from_iterable(heads))
     except StructError:
         return None
     # Every row must have the tags and the version of the layout at the top.
     count = len(starts)
-    if (
-        tags.count(bytes((0x0A, key_size))) != count
-        or create_tags.count(0x10) != count
-        or mod_tags.count(0x18) != count
-        or versions.count(b"\x20\x01") != count
-        or creates != mods
-    ):
+    if b"".join(fields[2::5]) != bytes((0x0A, key_size)) * count:
         return None
+    numbers, width = b"".join(fields[4::5]), 2 * varint_size + 4
+    columns = [numbers[at::width] for at in range(width)]  # each has the same byte of all rows
+    revision = columns[1 : 1 + varint_size]
+    if columns != [b"\x10" * count, *revision, b"\x18" * count, *revision, b"\x20" * count, b"\x01" * count]:
+        return None
+    mains, subs, keys = fields[0::5], fields[1::5], fields[3::5]
     # All rows of a transaction share one int object.
     known: dict[int, int] = {}
     shared = list(map(known.setdefault, mains, mains))

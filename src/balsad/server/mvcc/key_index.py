@@ -140,7 +140,9 @@ class KeyIndex:
     def restored(self) -> None:
         """Sort the keys after `live` and `history` were filled from the file."""
         self.live_sorted.reset(self.live)
-        self.dead_sorted.reset(self.dead)
+        # A set has a random order. That of `history` is often partly sorted, which pays if many of its keys are dead.
+        are_many = 4 * len(self.dead) > len(self.history)
+        self.dead_sorted.reset(filter(self.dead.__contains__, self.history) if are_many else self.dead)
 
     def at(self, key: bytes, revision: int) -> KeyMeta | None:
         """The change of the key that a reader at `revision` sees."""

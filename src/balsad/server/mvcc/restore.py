@@ -216,22 +216,27 @@ class RestoreJob:
                     else:
                         stop = at
                         key = b""
-                    is_first_put = rows.startswith(first_put, stop, end)
-                    lease = check_fields(rows, stop + len(first_put) if is_first_put else stop, end)
                     # A longer row key marks a tombstone: the key moves from `live` to `history`.
                     if key_size != ROW_KEY_SIZE:
                         if key_size != TOMBSTONE_KEY_SIZE:
                             raise WireError("not the name of a revision")
+                        if stop != end:
+                            check_fields(rows, stop, end)
                         previous = live.pop(key, None)
-                        if previous is not None:
-                            index.supersede(key, previous)
-                        elif key in history:
+                        older = history.get(key)
+                        if older is None:
+                            older = bytearray()
+                            history[key] = older
+                        elif previous is None:
                             continue  # two tombstones in a row: the second changes nothing
-                        index.supersede(key, (main, sub, 0, 0))
+                        tombstone = pack_change(main, sub, 0, 0)
+                        older += tombstone if previous is None else pack_change(*previous) + tombstone
                         index.dead.add(key)
                         if has_leases:
                             lease_by_key.pop(key, None)
                         continue
+                    is_first_put = rows.startswith(first_put, stop, end)
+                    lease = check_fields(rows, stop + len(first_put) if is_first_put else stop, end)
                     if is_first_put:
                         meta = (main, sub, main, 1)
                         # For most rows one lookup is enough: it is the first of its key.
