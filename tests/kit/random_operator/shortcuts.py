@@ -7,7 +7,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 import balsad.balsadm
-from balsad.balsadm.backup.verification.restore_test import RestoreTest, examine
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
+from balsad.balsadm.backup.verification.trial import examine
 from balsad.server.offline import wal_scan
 from balsad.server.storage.wal.options import WalOptions
 

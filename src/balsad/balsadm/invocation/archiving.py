@@ -27,18 +27,17 @@ from balsad.balsadm.backup.configuration.target_setup import changes_directory, 
 from balsad.balsadm.backup.formats.generations import Generation, GenerationReader
 from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.formats.packing import AGE, Packer, make_packer
-from balsad.balsadm.backup.formats.timeline import Reason
+from balsad.balsadm.backup.formats.timeline import describe_reason
 from balsad.balsadm.backup.members.member_http import MemberHttp
-from balsad.balsadm.backup.members.v2_reading import V2Reader
+from balsad.balsadm.backup.members.v2_reading import v2_reader
 from balsad.balsadm.base.problem import FAILED, PolicyOutdated, Problem, TargetFull, WrongPassword
-from balsad.balsadm.cluster.connection import Connection, connection_of, login_of, make_client, page_tls
+from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
-from balsad.ctl.console import Console
 
 _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
@@ -144,12 +143,6 @@ class _LiveSettings:
             return _Settings(connection, packer, silent.session.recorded_id)
 
 
-def v2_reader(connection: Connection, console: Console) -> V2Reader:
-    """A reader of the cluster's v2 store, with the access to the hosts that the cluster file describes."""
-    host_settings = connection.host_settings if connection.statefulset is None else None
-    return V2Reader(page_tls(connection), login_of(connection, console), host_settings)
-
-
 def make_archiver(context: Context, on_event: events.Listener, take_backup: Callable[[Context], object]) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
     archive = context.backups.recent_archive()
@@ -210,15 +203,10 @@ def describe(context: Context, event: events.Event) -> str:
     elif isinstance(event, events.BackupStarted):
         values["cause"] = context.text(f"follow.cause-{event.cause}")
     elif isinstance(event, events.TimelineStarted):
-        values["reason"] = describe_reason(context, event.reason)
+        values["reason"] = describe_reason(context.text, event.reason)
         if event.is_alert:
             text_id = "follow.timeline-diverged"
     return context.text(text_id, **values)
-
-
-def describe_reason(context: Context, reason: str) -> str:
-    """Why a timeline was started."""
-    return context.text(f"timeline.reason-{reason}") if reason in set(Reason) else reason
 
 
 def log_event(context: Context, event: events.Event) -> None:

@@ -11,10 +11,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from typing import IO, Any, Final, Protocol, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
-from balsad.balsadm.texts import Texts
 from balsad.base.go.sizes import humanize_bytes
+
+if TYPE_CHECKING:
+    from balsad.balsadm.texts import Texts
 
 _FIRST_S: Final = 1.0
 """A transfer that ends sooner shows nothing."""

@@ -30,7 +30,7 @@ from balsad.balsadm.backup.full import run
 from balsad.balsadm.backup.members import source
 from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
-from balsad.balsadm.backup.verification import chains, restore_test, verify
+from balsad.balsadm.backup.verification import chains, trial, verify
 from balsad.balsadm.cli.backup import backups
 from balsad.balsadm.cli.backup import verify as verify_command
 from balsad.balsadm.cli.repair import restore
@@ -85,11 +85,11 @@ class InProcessRestoreTest:
 
     def run(
         self, path: str, revision: int, ask_live: Callable[[], Any], expect: Any, **options: Any
-    ) -> restore_test.RestoreTestResult:
+    ) -> trial.RestoreTestResult:
         live = ask_live()
         request = {"path": path, "revision": revision, "expect": expect, "check": "pages", "read_all": False, **options}
         with tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as scratch:
-            return asyncio.run(restore_test.examine(scratch, lambda: live.compacted if live else 0, **request))
+            return asyncio.run(trial.examine(scratch, lambda: live.compacted if live else 0, **request))
 
     def close(self) -> None:
         pass

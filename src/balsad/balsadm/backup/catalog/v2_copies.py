@@ -6,11 +6,12 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive, Failures
 from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.formats.packing import UnreadableError, outer_step, unpack
 from balsad.balsadm.backup.formats.v2_copy import V2Copy
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.ahead import in_order
+from balsad.balsadm.base.problem import USAGE, BackupDamaged, PartMissing, Problem
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.formats.v2_listing import V2Tree
@@ -45,3 +46,18 @@ def fetch_v2_copy(archive: Archive, copy: V2Copy) -> bytes:
         if hashlib.sha256(data).hexdigest() == copy.sha256:
             return data
     raise Problem("part-altered", part=copy.file, url=archive.target.url)
+
+
+def check_v2_copies(archive: Archive, copies: Sequence[V2Copy]) -> Failures:
+    """Compare the checksums of an archiver's v2 copies, and return their damage. Raises Problem if the target fails."""
+
+    def check(copy: V2Copy) -> Failures:
+        try:
+            fetch_v2_copy(archive, copy)
+        except PartMissing:
+            pass  # It has expired since the listing.
+        except BackupDamaged as problem:
+            return [(problem.id, problem.facts)]
+        return []
+
+    return [failure for failures in in_order(check, copies) for failure in failures]

@@ -1,6 +1,7 @@
 """The files that backups write and read, as bytes and values.
 
 manifest.py       the description of a full backup; snapshot_digest.py computes its checksums
+live_hash.py      a member's hash, as the verdict of a restore test records it
 segment.py        the changes of a range of revisions; times.py relates them to times
 watch_response.py their source; catching_up.py reads the same events from a snapshot
 packing.py        compression and encryption of parts and segments; checksummed.py has the small JSON files

@@ -10,7 +10,8 @@ reader of the target test guesses of a value; with encryption, only the digest o
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -56,17 +57,26 @@ class Anchor:
 
 def digest_revisions(messages: Iterable[bytes], first: int, last: int) -> dict[int, str]:
     """The digest of each revision from `first` to `last` in watch responses or segments. Raises SegmentError."""
-    hashes: dict[int, hashlib._Hash] = {}
+    return digest_changes(_changes_between(messages, first, last))
+
+
+def _changes_between(messages: Iterable[bytes], first: int, last: int) -> Iterator[tuple[int, bool, bytes]]:
     for data in messages:
-        for change in changes(data):
-            if change.revision > last:
+        for revision, is_deletion, _, start, _, key_end, end in changes(data):
+            if revision > last:
                 break
-            if change.revision >= first:
-                # A delete is identified by its key: a snapshot stores nothing else about it.
-                end = change.key_end if change.is_deletion else change.end
-                body = data[change.start : end]
-                kind = b"D" if change.is_deletion else b"P"
-                hashes.setdefault(change.revision, hashlib.sha256()).update(kind + len(body).to_bytes(4, "big") + body)
+            if revision >= first:
+                yield revision, is_deletion, data[start : key_end if is_deletion else end]
+
+
+def digest_changes(bodies: Iterable[tuple[int, bool, bytes]]) -> dict[int, str]:
+    """The digest of each revision. A change is its revision, whether it is a delete, and its encoded KeyValue.
+
+    Of a delete, that must be only the key field: a snapshot stores nothing else about it.
+    """
+    hashes: defaultdict[int, hashlib._Hash] = defaultdict(hashlib.sha256)
+    for revision, is_deletion, body in bodies:
+        hashes[revision].update((b"D" if is_deletion else b"P") + len(body).to_bytes(4, "big") + body)
     return {revision: digest.hexdigest()[:_DIGEST_CHARS] for revision, digest in hashes.items()}
 
 

@@ -9,10 +9,10 @@ A row's *name* is its key in the bucket `key`. Its first 8 bytes are the revisio
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
 from typing import Final
 
-from balsad.balsadm.backup.formats.anchor import digest_revisions
+from balsad.balsadm.backup.formats.anchor import digest_changes
+from balsad.balsadm.backup.formats.segment import SegmentError
 from balsad.base.wire import uvarint
 from balsad.server.lease.lessor import decode_lease, lease_key
 from balsad.server.storage import schema
@@ -20,6 +20,7 @@ from balsad.server.storage.bolt.tree import View
 
 _BYTES_AT_ONCE: Final = 4 << 20
 _END: Final = b"\xff" * 18
+_KEY_TAG: Final = 0x0A
 PUT_BYTES: Final = 17
 """The length of a put's row name; that of a delete is one byte longer."""
 
@@ -40,12 +41,22 @@ def events_after(view: View, revision: int) -> Iterator[bytes]:
 
 
 def snapshot_digests(view: View, first: int, last: int) -> dict[int, str]:
-    """The digests of the revisions `first` to `last`, as far as the snapshot contains them."""
+    """The digests of the revisions `first` to `last`, as far as the snapshot contains them. Raises SegmentError."""
     if schema.KEY not in view.buckets:
         return {}
-    rows = takewhile(lambda row: int.from_bytes(row[0][:8], "big") <= last, rows_after(view, first - 1))
-    # A restore with a revision bump adds a row without a value.
-    return digest_revisions((_event(name, value) for name, value in rows if value), first, last)
+    return digest_changes(_changes_between(view, first, last))
+
+
+def _changes_between(view: View, first: int, last: int) -> Iterator[tuple[int, bool, bytes]]:
+    for name, value in rows_after(view, first - 1):
+        revision = int.from_bytes(name[:8], "big")
+        if revision > last:
+            return
+        if not value:
+            continue  # A restore with a revision bump adds such a row.
+        if value[0] != _KEY_TAG:
+            raise SegmentError(f"revision {revision}: expected a key, found {value[:4].hex()}")
+        yield revision, len(name) != PUT_BYTES, value
 
 
 def lease_ttls_of(view: View, leases: Iterable[int]) -> dict[int, int]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
@@ -33,6 +33,11 @@ class Reason(StrEnum):
     """The cluster has different events under stored revision numbers."""
     RESET = "reset"
     """The cluster has nothing in common with the stored history: it probably lost its data."""
+
+
+def describe_reason(texts: Callable[[str], str], reason: str) -> str:
+    """Why a timeline was started. A reason that only a later release knows is shown as it is."""
+    return texts(f"timeline.reason-{reason}") if reason in set(Reason) else reason
 
 
 DIVERGED: Final = frozenset(

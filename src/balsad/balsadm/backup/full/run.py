@@ -31,17 +31,19 @@ from balsad.balsadm.backup.catalog.store import load_catalog, record_backup
 from balsad.balsadm.backup.configuration.spool import Spool
 from balsad.balsadm.backup.coordination.claims import Claim, OtherRunner, claim, is_newest, renewing, wait_for_runner
 from balsad.balsadm.backup.formats import manifest as manifests
+from balsad.balsadm.backup.formats.live_hash import LiveHash
 from balsad.balsadm.backup.formats.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.balsadm.backup.formats.observations import AuthState
 from balsad.balsadm.backup.formats.packing import AGE, Packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.full.placement import Placement
-from balsad.balsadm.backup.members.source import LiveHash, SourceMember
+from balsad.balsadm.backup.members.source import SourceMember
 from balsad.balsadm.backup.members.v2_reading import V2UnreadableError
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups
 from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.pruning import remove_expired_backups
-from balsad.balsadm.backup.verification.restore_test import NO_CHECKSUM, Check, RestoreTest, RestoreTestResult
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
+from balsad.balsadm.backup.verification.trial import NO_CHECKSUM, Check, RestoreTestResult
 from balsad.balsadm.backup.verification.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.ahead import THREADS, in_order
 from balsad.balsadm.base.disk_space import require_space

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.formats.anchor import Anchor, Position
+from balsad.balsadm.backup.formats.live_hash import LiveHash
 from balsad.balsadm.backup.formats.manifest import SavedMember
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.members.continuity import has_diverged
@@ -40,15 +40,6 @@ _PAUSE_S: Final = 0.1
 _HASH_S: Final = 120.0
 _HASH_BYTES_PER_S: Final = 20 << 20
 """A member must read its whole database for a hash; a slow disk does this much."""
-
-
-@dataclass(frozen=True, slots=True)
-class LiveHash:
-    """A member's hash of its keys up to a revision."""
-
-    member: str
-    hash: int
-    compacted: int
 
 
 def majority_of(hashes: Sequence[LiveHash], voters: int) -> list[LiveHash]:

@@ -20,12 +20,14 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.backup.formats.v2_copy import HIDDEN_KEYS, USERS, Extent
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.connection import Connection, login_of, page_tls
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.backup.members.v2_files import V2Files
     from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.ctl.console import Console
 
 _TIMEOUT_S: Final = 60.0
 _INDEX_TIMEOUT_S: Final = 5.0
@@ -241,3 +243,9 @@ def _request(
         with connection.getresponse() as response:
             index = response.headers.get(_INDEX)
             return _Response(response.status, None if index is None else int(index), response.read())
+
+
+def v2_reader(connection: Connection, console: Console) -> V2Reader:
+    """A reader of the cluster's v2 store, with the access to the hosts that the cluster file describes."""
+    host_settings = connection.host_settings if connection.statefulset is None else None
+    return V2Reader(page_tls(connection), login_of(connection, console), host_settings)

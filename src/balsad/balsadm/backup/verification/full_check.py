@@ -13,15 +13,13 @@ from typing import Any, Final
 from balsad.balsadm.backup.catalog.archive import Archive, Backup, Failures
 from balsad.balsadm.backup.catalog.model import ClusterHistory
 from balsad.balsadm.backup.catalog.segment_store import MARKS, SegmentEncryptedError
-from balsad.balsadm.backup.catalog.v2_copies import fetch_v2_copy
+from balsad.balsadm.backup.catalog.v2_copies import check_v2_copies
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed
 from balsad.balsadm.backup.formats.generations import policy_prefix
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.formats.segment import SEGMENTS_PREFIX, Segment
-from balsad.balsadm.backup.formats.v2_copy import V2Copy
 from balsad.balsadm.backup.targets import read_record
 from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
-from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.problem import BackupDamaged, PartMissing, PartUnreadable
 from balsad.base.small_files import parse_json
 
@@ -50,21 +48,6 @@ def check_history(
         failures += check_v2_copies(archive, stored.v2_copies)
     failures += [("file-damaged", {"file": file, "url": history.url}) for file in _damaged_metadata(archive, history)]
     return failures, unread
-
-
-def check_v2_copies(archive: Archive, copies: Sequence[V2Copy]) -> Failures:
-    """Compare the checksums of an archiver's v2 copies, and return their damage. Raises Problem if the target fails."""
-
-    def check(copy: V2Copy) -> Failures:
-        try:
-            fetch_v2_copy(archive, copy)
-        except PartMissing:
-            pass  # It has expired since the listing.
-        except BackupDamaged as problem:
-            return [(problem.id, problem.facts)]
-        return []
-
-    return [failure for failures in in_order(check, copies) for failure in failures]
 
 
 def _check_backup(

@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsad.balsadm.backup.catalog.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
-from balsad.balsadm.backup.members.source import LiveHash
+from balsad.balsadm.backup.formats.live_hash import LiveHash
 from balsad.balsadm.backup.targets import read_record
-from balsad.balsadm.backup.verification.restore_test import RestoreTest, RestoreTestResult
+from balsad.balsadm.backup.verification.restore_test import RestoreTest
+from balsad.balsadm.backup.verification.trial import RestoreTestResult
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import TargetReadOnly, os_errors_as
 from balsad.balsadm.output.progress import stage

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from balsad.balsadm.backup.catalog.archive import LATEST, Archive
 from balsad.balsadm.backup.configuration.policy import identity_of, store_policy, stored_recipients
@@ -14,7 +14,6 @@ from balsad.balsadm.backup.configuration.settings import KEEP, settings_of_flags
 from balsad.balsadm.backup.configuration.target_setup import report_capabilities
 from balsad.balsadm.backup.coordination.claims import probe_target
 from balsad.balsadm.backup.formats.packing import can_decrypt
-from balsad.balsadm.backup.full.run import BackupOutcome
 from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.problem import Problem, TargetEmpty
 from balsad.balsadm.base.redaction import redact
@@ -22,6 +21,9 @@ from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.invocation.context import Context
+
+if TYPE_CHECKING:
+    from balsad.balsadm.backup.full.run import BackupOutcome
 
 
 def for_each_target(context: Context, work: Callable[[Context], None]) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
 
 from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory
@@ -23,11 +24,11 @@ from balsad.balsadm.backup.formats.generations import OUTDATED, load_generation
 from balsad.balsadm.backup.formats.manifest import Manifest, format_time
 from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.formats.packing import AGE, make_packer
-from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, addresses_of
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, addresses_of, describe_reason
 from balsad.balsadm.backup.full.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
 from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.members.source import SourceMember
-from balsad.balsadm.backup.protection.health import assess, cluster_revision, revision_after_listing
+from balsad.balsadm.backup.members.v2_reading import v2_reader
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
@@ -39,16 +40,15 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import ClusterAmbiguous, Problem, TargetFull
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
-from balsad.balsadm.cli.backup.changes import print_timelines
-from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.history.opening.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
-from balsad.balsadm.invocation.archiving import describe_reason, v2_reader
 from balsad.balsadm.invocation.context import Context
 from balsad.base.go.sizes import humanize_bytes
 from balsad.ctl.console import Exit
+
+if TYPE_CHECKING:
+    from balsad.balsadm.history.opening.stored_snapshots import StoredSnapshot
 
 
 def run(context: Context) -> None:
@@ -259,7 +259,7 @@ def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -
     assert outcome.manifest is not None
     timeline, about = outcome.manifest.timeline, context.session.connection.title
     if timeline is not None and outcome.has_started_timeline and timeline.has_diverged:
-        reason = describe_reason(context, timeline.reason)
+        reason = describe_reason(context.text, timeline.reason)
         context.output.say("backup.timeline-started", timeline=timeline.label, reason=reason)
         fields = {
             "timeline": timeline.label,
@@ -311,6 +311,12 @@ def _write_metrics(context: Context, outcome: BackupOutcome | None, seconds: flo
 
 def list_all(context: Context) -> None:
     """`backup list`: print the backups, timelines and snapshots of all clusters in the target."""
+    # `backup run` needs none of these.
+    from balsad.balsadm.backup.protection.health import assess, cluster_revision, revision_after_listing
+    from balsad.balsadm.cli.backup.snapshots import print_snapshots
+    from balsad.balsadm.cli.backup.timelines import print_timelines
+    from balsad.balsadm.history.opening.stored_snapshots import list_snapshots
+
     refuse_empty(context, "max-age")
     archive = context.backups.recent_archive()
     revision = cluster_revision(context.session)
@@ -389,6 +395,8 @@ def _check_age(context: Context, backups: Sequence[Backup], snapshots: Sequence[
     if max_age := context.flags.text("max-age"):
         age = timedelta(seconds=parse_duration(max_age))
         if snapshots and not backups:
+            from balsad.balsadm.history.opening.stored_snapshots import newest_snapshot
+
             newest = newest_snapshot(snapshots, context.output).item
             if not newest.size or abs(now.timestamp() - newest.modified) > age.total_seconds():
                 context.output.find("snapshot-old", severity="error", about=newest.name, age=max_age)

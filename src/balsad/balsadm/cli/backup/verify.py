@@ -20,17 +20,15 @@ from functools import partial
 
 from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.catalog.model import ClusterHistory
+from balsad.balsadm.backup.catalog.v2_copies import check_v2_copies
 from balsad.balsadm.backup.configuration.selection import find_backup, load_history, require_response
-from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
-from balsad.balsadm.backup.verification.full_check import check_v2_copies
 from balsad.balsadm.backup.verification.verify import run_restore_test
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, BackupMissing, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cli.backup import backup_place
-from balsad.balsadm.cli.backup.changes import print_timelines, verify_changes, verify_latest, verify_segments
-from balsad.balsadm.cli.backup.snapshots import selected_snapshot, verify_snapshot
+from balsad.balsadm.cli.backup.changes import verify_changes, verify_latest, verify_segments
 from balsad.balsadm.invocation.context import Context
 
 
@@ -50,14 +48,20 @@ def verify(context: Context) -> None:
     # The name may select a snapshot that another tool has stored. `latest` does so only if there is no backup.
     # `holder_of` returns the context of the first target that has the backup.
     try:
-        snapshot = "" if name == "latest" else selected_snapshot(context, name)
-        if not snapshot:
+        if name == "latest" or not _verify_if_snapshot(context, name):
             _verify_backup(backup_place.holder_of(context, name), name)
-            return
     except BackupMissing:
-        if name != "latest" or not (snapshot := selected_snapshot(context, name)):
+        if name != "latest" or not _verify_if_snapshot(context, name):
             raise
-    verify_snapshot(context, snapshot)
+
+
+def _verify_if_snapshot(context: Context, name: str) -> bool:
+    """Check the snapshot that the name selects. Returns whether there is one."""
+    from balsad.balsadm.cli.backup.snapshots import selected_snapshot, verify_snapshot
+
+    if snapshot := selected_snapshot(context, name):
+        verify_snapshot(context, snapshot)
+    return bool(snapshot)
 
 
 def _verify_backup(context: Context, name: str) -> None:
@@ -121,7 +125,9 @@ def _report_lost_backups(context: Context, history: ClusterHistory, verified: Ba
 
 def _verify_all(context: Context) -> None:
     """Read every file that one target retains of the cluster, then print what can be restored."""
+    from balsad.balsadm.backup.protection.health import assess, damage_findings
     from balsad.balsadm.backup.verification.full_check import check_history
+    from balsad.balsadm.cli.backup.timelines import print_timelines
 
     output, settings = context.output, context.backups
     if settings.copy_url:  # the cluster has two targets

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.backup.verification.restore_test import parent_prefix
+from balsad.balsadm.backup.verification.trial import parent_prefix
 from balsad.base.wire import read_uvarint
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.storage import schema

@@ -23,8 +23,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import ClassVar, Final, TypeVar
 
+from balsad.balsadm.backup.formats.live_hash import LiveHash
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
-from balsad.balsadm.backup.members.source import LiveHash
 from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import Advice, balsadm

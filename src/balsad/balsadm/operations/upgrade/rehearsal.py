@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import yaml
 
-from balsad.balsadm.backup.verification.restore_test import restore
+from balsad.balsadm.backup.verification.trial import restore
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import LONG_S, BlockingClient
