@@ -6,12 +6,12 @@ The build writes a note into the package: whether it compiled (or why not), and 
 from __future__ import annotations
 
 import importlib
-import platform
 from pathlib import Path
 from typing import Final
 
 import balsad
 from balsad.server.config.notes import Note
+from balsad.server.config.versions import PYTHON_VERSION
 
 NOTE: Final = "built.txt"
 """The two-line build note in the package directory; see tools/compiled_build.py."""
@@ -48,7 +48,7 @@ def form_note() -> Note:
     """The log line about balsad itself, written at startup and for `--version`, whose output imitates etcd's."""
     fields: dict[str, object] = {
         "version": balsad.__version__,
-        "python-version": platform.python_version(),
+        "python-version": PYTHON_VERSION,
         "compiled": is_compiled(),
     }
     if reason := why_not_compiled():

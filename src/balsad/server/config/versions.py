@@ -98,8 +98,10 @@ MIN_CLUSTER_VERSION: Final = "3.0.0"
 
 API_VERSION: Final = "3.5"
 
+PYTHON_VERSION: Final = sys.version.split()[0]
+
 GIT_SHA: Final = f"none (balsad {balsad.__version__})"
-GO_VERSION: Final = f"none (Python {sys.version.split()[0]})"
+GO_VERSION: Final = f"none (Python {PYTHON_VERSION})"
 """The labels are etcd's, because scripts parse them; the values describe balsad."""
 
 

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.server.config.server_config import ClusterFullError, StartError
 from balsad.server.config.urls import format_url_map, parse_url_map
-from balsad.server.discovery import by_registry, by_srv, by_url
 from balsad.server.discovery.refusals import DUPLICATE_ID, DUPLICATE_NAME, FULL, DiscoveryError
 from balsad.server.membership.ids import format_id
 from balsad.server.membership.member import new_member
@@ -40,6 +39,8 @@ async def find_initial_cluster(config: ServerConfig) -> ServerConfig:
     Waits for the other members. Raises: StartError.
     """
     if config.discovery_srv:
+        from balsad.server.discovery import by_srv  # Each kind is imported on use: most starts need none.
+
         try:
             initial_cluster = await asyncio.to_thread(by_srv.cluster_by_srv, config)
         except StartError as problem:
@@ -77,11 +78,15 @@ async def find_members(config: ServerConfig) -> ServerConfig:
 
     Waits until all have registered. Raises: StartError.
     """
+    from balsad.server.discovery import by_url
+
     return dataclasses.replace(config, initial_cluster=await by_url.members(config))
 
 
 async def _join(config: ServerConfig, token: str) -> str:
     """Raises: DiscoveryError, StartError."""
+    from balsad.server.discovery import by_registry, by_url
+
     urls = [str(url) for url in config.initial_advertise_peer_urls]
     member_id = format_id(new_member(config.name, urls, token).id)
     own = format_url_map({config.name: config.initial_advertise_peer_urls})

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsad.base.wire import MORE, WireError, uvarint
+from balsad.base.wire import LAST, MORE, WireError, uvarint
 from balsad.server.raft.codec import MessageReader, decode_entry, decode_message, encode_message, entry_heads
 from balsad.server.raft.kinds import MSG_APP, MSG_HEARTBEAT
 from balsad.server.raft.messages import Entry, Message
@@ -282,6 +282,7 @@ class AppDecoder(_Decoder):
         index = self._index + len(entries)
         high = -1  # an index above its low 14 bits
         head = rest = b""
+        low = LAST
         while left:
             start = pos + 8
             if start > end:
@@ -299,11 +300,11 @@ class AppDecoder(_Decoder):
             if index >> 14 != high:
                 high = index >> 14
                 head = b"\x08\x00\x10%b\x18" % uvarint(term)
-                rest = uvarint(high) + b'"'
+                low = MORE if high else LAST
+                rest = uvarint(high) + b'"' if high else b'"'
             # The expected bytes before the payload's length: type 0, term, index, and the payload's tag (`"`).
-            # `MORE` encodes the low 14 bits as a varint that continues, so smaller indexes take the slow path.
-            prefix = b"%b%b%b" % (head, MORE[index & 16383], rest)
-            if high and data.startswith(prefix, start):
+            prefix = b"%b%b%b" % (head, low[index & 16383], rest)
+            if data.startswith(prefix, start):
                 at = start + len(prefix)
                 length = -1
                 if at + 2 < stop:
