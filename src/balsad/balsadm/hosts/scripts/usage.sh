@@ -162,9 +162,10 @@ find_v2_traces() {
     case $(grep --version 2>&1) in *'(GNU grep)'*) reads_nul=yes ;; *) reads_nul='' ;; esac
     for path in "$2"/*.wal; do
         if [ -n "$newest" ] && [ -n "$(find "$newest" -newer "$path")" ]; then continue; fi
-        # Twenty times as fast as the exact search, which most segments then do not need. Without -z, the zeros at
-        # its end would be one long line.
-        if [ -n "$reads_nul" ] && { grep -qazE "(PUT|POST)$(printf '\032')" "$path"; [ $? = 1 ]; }; then continue; fi
+        # Twenty times as fast as the portable search, which most segments then do not need. Without -z, the zeros at
+        # its end would be one long line. In older releases, a dot does not match a newline.
+        pattern="(PUT|POST)$(printf '\032')(.|[[:space:]]){1,2}/[12]/"
+        if [ -n "$reads_nul" ] && { grep -qazE "$pattern" "$path"; [ $? = 1 ]; }; then continue; fi
         # The length of a path of ten bytes is a newline. Without -s, each preallocated zero would be a line to match.
         if tr -s '\n\000' ' \n' < "$path" | grep -lE "(PUT|POST)$(printf '\032').{1,2}/[12]/"; then return; fi
     done
