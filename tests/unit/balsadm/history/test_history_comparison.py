@@ -1,6 +1,7 @@
 """Examples of the comparison of keys. The rules on random histories are a property test."""
 
 import random
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -8,8 +9,13 @@ import pytest
 from balsad.balsadm.history.comparing.comparison import Changes, compare, kubernetes_roots
 from balsad.balsadm.history.comparing.key_groups import describe_keys
 from balsad.balsadm.history.comparing.key_sets import read_file_keys
+from balsad.server.env.real import RealDisk
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.balsadm.key_histories import History
-from tests.kit.balsadm.snapshot_files import make_db
+from tests.kit.balsadm.snapshot_files import make_db, put
 
 
 def test_each_key_is_an_own_key_a_conflict_or_a_deletion():
@@ -88,6 +94,32 @@ def test_a_compaction_does_not_change_the_keys_of_a_file(tmp_path):
 
     assert (keys.revision, len(keys.entries), keys.entry(b"key0")[:3]) == (32, 9, (2, 22, 3))
     assert read_file_keys(str(tmp_path / "compacted")) == keys
+
+
+@pytest.mark.parametrize("last_key", [b"short", b"long" * 40, None], ids=["short", "long", "deletion"])
+def test_the_keys_that_are_not_selected_from_a_file_are_counted(tmp_path, last_key):
+    path, namespace = str(tmp_path / "db"), b"/registry/namespaces/kube-system"
+    with closing(Backend.open(RealDisk(), path)) as backend:
+        schema.create_all_buckets(backend)
+        store = Store(backend, leases=NoLeases())
+        store.restore()
+        for key in (namespace, *(b"key%d" % number for number in range(500)), last_key or b"deleted"):
+            put(store, key, b"value")
+        if last_key is None:
+            deletion = store.write()
+            deletion.delete_range(b"deleted", b"")
+            deletion.end()
+        compaction = store.compact(store.current_revision)
+        while not compaction.step():
+            pass
+    whole, only = read_file_keys(path), {b"key7", b"key499", b"absent", last_key or b"deleted"}
+
+    selected = read_file_keys(path, only)
+
+    assert selected.entries == {key: entry for key, entry in whole.entries.items() if key in {*only, namespace}}
+    assert selected.key_count == whole.key_count
+    omitted = whole.entries.keys() - selected.entries.keys()
+    assert set(selected.omitted.mod_revisions) == {whole.entry(key).mod_revision for key in omitted}
 
 
 def test_keys_are_described_by_prefix_or_kind_and_stay_text():

@@ -33,6 +33,7 @@ from balsad.balsadm.backup.formats.segment import (
     moments,
     parse_name,
     whole_changes,
+    without_events,
 )
 from balsad.balsadm.backup.targets import Target, descending, first_page, list_after, of_descending, read_record
 from balsad.balsadm.base.ahead import in_order
@@ -52,6 +53,8 @@ _HEARTBEAT: Final = "-beat-"
 _ELECTIONS_KEPT: Final = 20
 _PULSES: Final = "pulses/"
 PULSES_KEPT: Final = 16
+_SEARCHED_KEPT: Final = 4
+"""A restore searches the segments around its point several times."""
 
 
 class SegmentGoneError(Problem):
@@ -150,6 +153,8 @@ class ChangeStore:
         self._election_data = b""
         """The contents of that turn's election file."""
         self._records = records
+        self._searched: dict[Segment, bytes] = {}
+        """The last results of `times_and_leases`."""
 
     # ---- segments
 
@@ -223,10 +228,17 @@ class ChangeStore:
         """Read segments in order, prefetching a few."""
         return in_order(lambda segment: (segment, self.read(segment)), segments)
 
+    def times_and_leases(self, segment: Segment, data: bytes | None = None) -> bytes:
+        """A segment without its events. `data` are its contents, if the caller has them. Raises one of UNREADABLE."""
+        if (found := self._searched.get(segment)) is None:
+            found = without_events(self.read(segment) if data is None else data)
+            self._searched = dict([*self._searched.items(), (segment, found)][-_SEARCHED_KEPT:])
+        return found
+
     def moments(self, segment: Segment) -> list[Moment]:
         """Read the times at which a segment's revisions were reached. Raises one of UNREADABLE."""
         try:
-            recorded = moments(self.read(segment))
+            recorded = moments(self.times_and_leases(segment))
         except SegmentError as error:
             raise self.damaged(segment, error) from error
         if not recorded or recorded[-1].revision != segment.last:

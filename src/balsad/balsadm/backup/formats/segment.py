@@ -36,6 +36,7 @@ _FORMAT: Final = 100 << 3
 _MOMENT: Final = 101 << 3 | 2
 _LEASE: Final = 102 << 3 | 2
 _LEASE_LIST: Final = 103 << 3 | 2
+_RECORDS: Final = (_MOMENT, _LEASE, _LEASE_LIST)
 _LISTED_LEASES: Final = 4 << 3 | 2
 # The tags within an mvccpb.Event, and within its KeyValue.
 _EVENT_TYPE: Final = 0x08
@@ -237,6 +238,12 @@ def whole_changes(segment: Segment, data: bytes) -> Iterator[Change]:
         yield change
     if last != segment.last:
         raise SegmentError(f"it ends at revision {last}")
+
+
+def without_events(data: bytes) -> bytes:
+    """The times and leases of a segment, which are much quicker to search alone. Raises SegmentError."""
+    records = ((tag, data[start:end]) for tag, start, end in fields(data, with_events=False) if tag in _RECORDS)
+    return b"".join(uvarint(tag) + uvarint(len(body)) + body for tag, body in records)
 
 
 def moments(data: bytes) -> list[Moment]:

@@ -91,7 +91,7 @@ def read_lists(store: ChangeStore, point: RestorePoint, on_unreadable: Callable[
         if segment.last <= point.chain.base.revision <= point.revision:
             continue  # The base is between this segment and the point, so it has newer leases.
         try:
-            yield from lease_lists(store.read(segment))
+            yield from lease_lists(store.times_and_leases(segment))
         except UNREADABLE:
             on_unreadable(store.prefix + segment.name)
 
@@ -144,7 +144,7 @@ def find_ttls(
     ttls: dict[int, int] = {}
     for segment in following(point.stored.usable_segments, point.revision - 1)[: 1 + _LATE_SEGMENTS]:
         with suppress(Problem, SegmentError):
-            ttls = lease_ttls(store.read(segment)) | ttls
+            ttls = lease_ttls(store.times_and_leases(segment)) | ttls
     if (missing := leases - ttls.keys()) and (other := _backup_on_other_side(point)):
         with suppress(Problem, OpsError):
             fetch(archive, archive.find(other.name), identities, path)

@@ -170,7 +170,7 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
             # Segments may overlap, so the revisions up to `added_until` are skipped.
             revision, place, added_until = 0, 0, last
             try:
-                ttls.update(lease_ttls(data))
+                ttls.update(lease_ttls(store.times_and_leases(segment, data)))
                 for changed_at, is_deletion, lease, start, key_start, key_end, end in whole_changes(segment, data):
                     if changed_at <= added_until:
                         continue

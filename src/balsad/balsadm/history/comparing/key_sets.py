@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-from array import array
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from itertools import compress, repeat
-from operator import attrgetter, ne, not_
+from operator import attrgetter, ne
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -21,9 +20,8 @@ from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.output.progress import stage
 from balsad.client.client import Client
 from balsad.errors import CompactedError, PermissionDeniedError, UserEmptyError
-from balsad.server.mvcc.key_value import key_of
 from balsad.server.offline.db_file import compacted_revision, open_view, store_revision
-from balsad.server.offline.db_rows import Rows, read_rows
+from balsad.server.offline.db_rows import PutSelection, Rows, read_rows
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -50,9 +48,9 @@ def read_file_keys(path: str, only: Set[bytes] | None = None) -> KeySet:
         with progress as advance, reading(path), open_view(path, ScanDisk(advance)) as view:
             if only is None:
                 return _read_view(view, read_rows(view))
-            selection = _Selection(only)
-            keys = _read_view(view, selection.filter(read_rows(view)))
-            return replace(keys, omitted=Omitted(selection.omitted_count, selection.omitted_revisions))
+            selection = PutSelection(only, SYSTEM_NAMESPACE)
+            keys = _read_view(view, selection.read(view))
+            return replace(keys, omitted=Omitted(selection.skipped_count, selection.skipped_revisions))
     except (DecodeError, ValueError) as error:
         raise Problem("no-db-file", code=USAGE, path=path, reason=str(error)) from error
 
@@ -61,32 +59,6 @@ def _decode(kvs: Sequence[bytes]) -> tuple[Sequence[bytes], list[bytes]]:
     """The keys and the packed entries of some encoded KeyValues. Raises DecodeError."""
     keys, *fields = zip(*map(_FIELDS, map(KeyValue.FromString, kvs)), strict=True)
     return keys, pack_entries(*fields)
-
-
-class _Selection:
-    """Selects the puts of some keys and of kube-system, and counts the other puts."""
-
-    def __init__(self, keys: Set[bytes]) -> None:
-        self._keys = keys
-        self.omitted_count = 0
-        self.omitted_revisions = array("q")
-
-    def filter(self, groups: Iterable[Rows]) -> Iterator[Rows]:
-        for revisions, kvs, tombstones in groups:
-            if tombstones:  # a compaction keeps those of its own revision
-                is_put = [True] * len(kvs)
-                for at in tombstones:
-                    is_put[at] = False
-                revisions, kvs = list(compress(revisions, is_put)), list(compress(kvs, is_put))
-            # A KeyValue begins with a tag and the size of its key, which usually takes one byte.
-            keys = [kv[2 : 2 + kv[1]] if kv[1] < 128 else key_of(kv) for kv in kvs]
-            is_selected = list(map(self._keys.__contains__, keys))
-            if SYSTEM_NAMESPACE in b"".join(keys):
-                is_selected = [key in self._keys or key.endswith(SYSTEM_NAMESPACE) for key in keys]
-            self.omitted_count += is_selected.count(False)
-            self.omitted_revisions.extend(set(compress(revisions, map(not_, is_selected))))
-            if any(is_selected):
-                yield Rows(list(compress(revisions, is_selected)), list(compress(kvs, is_selected)), ())
 
 
 def _read_view(view: View, groups: Iterable[Rows]) -> KeySet:

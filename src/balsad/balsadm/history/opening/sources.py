@@ -114,6 +114,8 @@ class BackupSource:
     """A key that the command has read from the running cluster; empty if it has not."""
     _is_damage_confirmed: bool = False
     """Whether `_notice_repairs` has already read the damaged files again. It does so only once."""
+    _stores: dict[str, ChangeStore] = field(default_factory=dict, init=False, repr=False)
+    """By directory. They are kept because each remembers the segments that it has searched."""
 
     @classmethod
     def of(cls, sources: Sources, target: TargetHistory) -> BackupSource:
@@ -121,7 +123,9 @@ class BackupSource:
 
     def store_of(self, stored: StoredTimeline) -> ChangeStore:
         """Open the segments of a timeline."""
-        return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
+        if (directory := stored.timeline.directory) not in self._stores:
+            self._stores[directory] = ChangeStore(self.archive.target, directory, self.sources.backups.identities())
+        return self._stores[directory]
 
     def resolve(self, request: Request) -> ExactPoint:
         """The point that a request selects, without fetching it. Raises Problem, Refusal."""
