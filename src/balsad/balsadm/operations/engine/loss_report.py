@@ -42,7 +42,9 @@ def describe_lost_writes(lost: LostWrites, with_data: Collection[str] = ()) -> l
             items.append(Detail(Note("state-loss.none", {})))
 
     for loss in key_losses:
-        items += _describe_keys(loss)
+        # A member that was stopped before these writes is compared with the others, but does not have them.
+        holders = [other.member for other in write_losses if other.member in loss.members]
+        items += _describe_keys(loss, holders or loss.members)
     with_named_keys = {name for loss in key_losses for name in loss.members}
     items += map(Brief, _count_writes([loss for loss in write_losses if loss.member not in with_named_keys], lost.keys))
     for v2 in lost.v2:
@@ -117,7 +119,7 @@ def _is_possible(loss: KeyLoss) -> bool:
     return loss.may_be_deleted and loss.judgement is not Judgement.NOTHING
 
 
-def _describe_keys(loss: KeyLoss) -> Iterator[Item]:
+def _describe_keys(loss: KeyLoss, holders: Collection[str]) -> Iterator[Item]:
     """Yield a heading that says how certain the loss is, and a line for each group of affected keys.
 
     The groups are the keys that only these members have written (`own`), those that both sides have changed
@@ -129,7 +131,7 @@ def _describe_keys(loss: KeyLoss) -> Iterator[Item]:
         heading, own_text_id = "key-loss.minor", "key-loss.own"
     else:
         heading, own_text_id = "key-loss.proven", "key-loss.own"
-    yield from _about(heading, sorted(loss.members))
+    yield from _about(heading, sorted(holders))
     leased = {}
     groups = {own_text_id: loss.own, "key-loss.conflicts": loss.conflicts, "key-loss.deleted": loss.deleted}
     for text_id, keys in groups.items():

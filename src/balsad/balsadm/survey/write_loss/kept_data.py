@@ -120,7 +120,7 @@ def whole_history(position: DataPosition) -> Loss | None:
         dropped = position.begins % REVISIONS_AHEAD  # a rebuild skips whole billions of indexes
         return member_loss(position, LossKind.ENTRIES, dropped + len(position.writes))
     # The first write to a key has revision 2. Writes to users and leases have none.
-    count = max(position.revision - 1, len(position.writes))
+    count = max(position.revision % REVISIONS_AHEAD - 1, len(position.writes))
     loss = member_loss(position, LossKind.HISTORY, count, min(2, position.revision))
     return loss if position.has_log else replace(loss, bound=Bound.AT_LEAST)
 

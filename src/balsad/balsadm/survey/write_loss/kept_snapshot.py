@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from balsad.balsadm.cluster.verdict import REVISIONS_AHEAD
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import (
     Match,
@@ -55,7 +56,10 @@ class KeptSnapshot(Kept):
         """Return the member's lost writes; None if none are known."""
         if not self._has_other_data(position):
             return None
-        loss = lost_revisions(position, max(1, self.mark.revision))
+        after = max(1, self.mark.revision)
+        # Each restore or rebuild since the snapshot has skipped whole billions of revisions.
+        skipped = max(0, position.revision - after) // REVISIONS_AHEAD * REVISIONS_AHEAD
+        loss = lost_revisions(position, after + skipped, source_may_have_more=skipped > 0)
         auth, leases = (verdict is Match.DIFFERENT for verdict in self._compare_auth_and_leases(position))
         if auth or leases:
             return replace(loss or member_loss(position, LossKind.NO_KEYS, 0), auth=auth, leases=leases)

@@ -99,7 +99,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.uncompared": "The data of {members:and} could not be compared with the data that is kept. If a reinstallation, a restore or --force-new-cluster has separated them, more writes are lost.",
     "finding.starts-newer-series": "{about} will start as etcd {found}, but the cluster's version was {version}. This is an upgrade without the checks of `balsadm upgrade`. To avoid it, install etcd {version} on {host} first.",
     "finding.runs-newer-series": "{about} now runs etcd {found}, but the cluster's version was {version}. If that is not intended, check which program it starts.",
-    "loss.serving": "{members:and} still {members:serves|serve}: writes until the stop can be lost too.",
+    "loss.serving": "The cluster of {members:and} serves: writes until the stop can be lost too.",
     "loss.unexamined": "The data of {members:and} is missing or unreachable. Writes that only this data had are lost; their number is unknown.",
     "loss.incomplete": "What can be read of the files of {members:and} may not include every acknowledged write. Any others are lost; their number is unknown.",
     "loss.v2": "Lost writes: {member} has {count} {count:key|keys} of the v2 API that the source lacks or has with another value, below {prefixes}. {count:It remains|They remain} only in its old data.",

@@ -99,7 +99,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.uncompared": "无法将 {members} 的数据与保留的数据比较。如果两者之间集群被重新安装、恢复过，或使用过 --force-new-cluster，还会丢失更多写入。",
     "finding.starts-newer-series": "{about} 将以 etcd {found} 启动，而集群原来的版本是 {version}。这是一次未经 `balsadm upgrade` 检查的升级。如需避免，请先在 {host} 上安装 etcd {version}。",
     "finding.runs-newer-series": "{about} 现在运行 etcd {found}，而集群原来的版本是 {version}。如果这不是预期的结果，请检查它启动的是哪个程序。",
-    "loss.serving": "{members:and} 仍在提供服务：停止之前的写入也可能丢失。",
+    "loss.serving": "{members:and} 所在的集群仍在提供服务：停止之前的写入也可能丢失。",
     "loss.unexamined": "{members} 的数据缺失或无法访问。只存在于这些数据中的写入将丢失，数量未知。",
     "loss.incomplete": "{members} 的文件中能够读取的部分可能不包含所有已确认的写入。其余的写入将丢失，数量未知。",
     "loss.v2": "将丢失写入：{member} 有 {count} 个 v2 API 的键不在数据源中或值不同，位于 {prefixes} 之下。它们只保留在该成员的旧数据里。",

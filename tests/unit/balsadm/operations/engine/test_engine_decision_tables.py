@@ -10,6 +10,7 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.operations.engine.loss_report import describe_lost_writes
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, compare_logs
@@ -17,12 +18,13 @@ from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
-from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
+from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import (
     SnapshotMark,
     compare_auth,
     compare_leases,
 )
+from balsad.balsadm.texts import Note
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
@@ -146,6 +148,11 @@ SALVAGED = replace(MARK, salvaged_from="files")
         "no writes": (MARK, log(4), SAME, None),
         "behind": (MARK, log(9), UNKNOWN, None),
         "same revision": (MARK, log(), UNKNOWN, None),
+        "restored from it": (MARK, log(revision=10**9 + 17, db_revision=10**9 + 17), UNKNOWN, None),
+        "written since that restore": (
+            *(MARK, log(revision=10**9 + 21, db_revision=10**9 + 21)),
+            *(UNKNOWN, ("at-most", 10**9 + 18, 10**9 + 21)),
+        ),
         "empty snapshot": (replace(MARK, revision=1), log(), UNKNOWN, ("exact", 2, 17)),
         "reported": (MARK, log(25, in_use_on="pod"), UNKNOWN, ("at-least", 18, 22)),
         "unapplied writes": (MARK, log(25, db_revision=10), UNKNOWN, ("at-most", 18, 22)),
@@ -199,6 +206,24 @@ def test_a_lost_lease_must_be_announced_although_no_key_is_lost() -> None:
     assert lost.as_result()["state"] == "some"
     assert lost.beyond(LostWrites()) == ["m2"]
     assert lost.beyond(of_plain(LostWrites, to_plain(lost))) == lost.beyond(LostWrites(keys_only=("m2",))) == []
+
+
+def test_lost_keys_are_not_said_to_remain_on_a_member_that_never_had_them() -> None:
+    ahead, none = log(25), KeyList.of([])
+    keys = KeyLoss(
+        members=("m2", "m3"),
+        write_marks=(),
+        own=KeyList.of([b"/new"]),
+        conflicts=none,
+        deleted=none,
+        is_other_history=False,
+        may_be_earlier_state=False,
+        can_be_merged=True,
+    )
+
+    items = describe_lost_writes(LostWrites(members=(KeptSnapshot(MARK, [ahead]).lacks(ahead),), keys=(keys,)))
+
+    assert Note("key-loss.proven", {"members": "m2"}) in items
 
 
 def test_a_statement_that_covers_only_keys_does_not_rule_out_a_loss() -> None:
