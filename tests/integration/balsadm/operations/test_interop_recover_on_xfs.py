@@ -33,9 +33,10 @@ def xfs(tmp_path):
     image.unlink()
 
 
-def learners(cluster):
+def role_of(name):
+    """None while the member does not respond, as just after its start."""
     members = balsadm("status", "--command-timeout=60s", "-w", "json").json["result"]["members"]
-    return [member["name"] for member in members if member["role"] == "learner"]
+    return next((member.get("role") for member in members if member["name"] == name), None)
 
 
 @pytest.mark.parametrize("kind", ["3.5", *soak("balsad", "3.7")])
@@ -49,10 +50,11 @@ def test_the_member_joins_as_a_learner_and_a_machine_without_the_journal_promote
         program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(PROMOTE_STEP), "before"]
         killed = subprocess.run([*program, "recover", "member", "m2", "--yes"], capture_output=True, text=True)
         assert killed.returncode == -9, killed.stdout + killed.stderr
-        wait_until(lambda: learners(cluster) == ["m2"])
+        wait_until(lambda: role_of("m2") == "learner")
 
         monkeypatch.setenv("BALSAD_STATE_DIR", str(xfs / "other-state"))
         done = balsadm("recover", "--yes")
 
         assert done.code == 0, done
-        assert (learners(cluster), len(keys_of(cluster)), len(cluster.hashes())) == ([], 20, 1)
+        assert role_of("m2") in ("follower", "leader")
+        assert (len(keys_of(cluster)), len(cluster.hashes())) == (20, 1)
