@@ -23,6 +23,7 @@ from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_
 from balsad.balsadm.operations.upgrade.release import load_release, named_release, with_level
 from balsad.balsadm.operations.upgrade.rollback import plan_rollback
 from balsad.balsadm.operations.upgrade.rollout import Rollout
+from balsad.balsadm.operations.upgrade.stored_data import StoredStates
 from balsad.balsadm.operations.upgrade.survey import lowest_series, survey
 
 
@@ -87,10 +88,10 @@ def _upgrade(context: Context, timeout_s: float) -> None:
         raise Problem("upgrade-target", code=USAGE, target=text)
     cluster = _connect(context)
     with runner.prepared() as journal:
-        release = load_release(text, journal)
+        release, stored = load_release(text, journal), StoredStates()
 
         def make_plan() -> UpgradePlan | None:
-            check = _prepare_check(context, cluster, release, journal.directory)
+            check = replace(_prepare_check(context, cluster, release, journal.directory), stored=stored)
             context.output.result["release"] = str(check.target)
             return plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
 
@@ -105,13 +106,12 @@ def _upgrade(context: Context, timeout_s: float) -> None:
 def _finalize(context: Context, timeout_s: float) -> None:
     """Switch the member that an upgrade has held back, if there is one."""
     runner = start(context)
-    cluster = _connect(context)
+    cluster, stored = _connect(context), StoredStates()
     with runner.prepared() as journal:
 
         def make_plan() -> UpgradePlan | None:
-            return plan_finalize(
-                context.session, context.output, cluster, survey(context.session, cluster), journal, timeout_s
-            )
+            members = survey(context.session, cluster)
+            return plan_finalize(context.session, context.output, cluster, members, journal, timeout_s, stored)
 
         if not runner.carry_out(cluster, journal, Rollout, make_plan, UpgradeGoal(action=Action.FINALIZE)):
             context.output.result["switched"] = []

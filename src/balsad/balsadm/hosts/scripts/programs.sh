@@ -63,6 +63,7 @@ install_program() {
     chmod -R go=rX "$new"
     "$new/etcd" --version > /dev/null
     rename_durably "$new" "$1"
+    rm -rf "${1:?}/${new##*/}" # where `mv` has put it, if another member of this host has installed it meanwhile
     # Under SELinux, systemd runs a program by its label. The policy gives `bin_t` only to paths with a `bin` directory.
     if command -v restorecon > /dev/null; then restorecon -R "$1" 2> /dev/null || :; persist -r "$1"; fi
 }

@@ -224,7 +224,6 @@ class RollingOperation(Operation[P]):
         """Save a follower's snapshot, restore it in a scratch directory, and compare its hash with the leader's."""
         members, path = self.await_ready(), self.journal.path(BACKUP)
         source, leader = members[0], members[-1]
-        save_snapshot(self.cluster, source, path)
         revision = min(source.revision, leader.revision)  # both have it
 
         def leader_hash() -> LiveHash | None:
@@ -235,8 +234,9 @@ class RollingOperation(Operation[P]):
                 return LiveHash(leader.name, live.hash, live.compact_revision)
             return None
 
-        live = leader_hash()
-        with closing(RestoreTest()) as restore_test:
+        with closing(RestoreTest()) as restore_test:  # its process starts during the download
+            save_snapshot(self.cluster, source, path)
+            live = leader_hash()
             verdict = restore_test.run(path, revision if live else 0, lambda: live, {})
         # At the compacted revision itself, etcd reports the hash from before the compaction.
         if live is not None and live.compacted < revision and verdict.equals(live) is False:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 from urllib.parse import quote as quote_url
 
@@ -20,6 +20,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import membership_of
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -31,7 +32,7 @@ from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, downgrade_target
-from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, read_v2_content
+from balsad.balsadm.operations.upgrade.stored_data import StoredStates, read_stored_state, read_v2_content
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
 from balsad.balsadm.output.reporter import Reporter
@@ -63,10 +64,12 @@ class UpgradeCheck:
     """A private directory for copies of the members' files."""
     access: FileAccess | None = None
     """Set if the operator has agreed to open files that are in use."""
+    stored: StoredStates = field(default_factory=StoredStates)
 
     def findings(self, selected: Sequence[SurveyedMember], *, will_translate: bool) -> list[Finding]:
         """The findings for a change of these members. With `will_translate`, replaceable settings are not reported."""
-        found = [*self._readiness(), *self._version_path(), *self._mixed_cluster(selected)]
+        statuses = self.cluster.probe()
+        found = [*self._readiness(statuses), *self._version_path(), *self._mixed_cluster(selected)]
         for member in selected:
             found += self._installation(member)
             found += self._destination(member)
@@ -74,13 +77,13 @@ class UpgradeCheck:
                 found += self._settings(member, settings, will_translate)
             gets_newer_series = () < series_of(member.version) < self.target.series  # (): the version is unknown
             if member.status is not None and gets_newer_series:
-                found += self._stored_members(member)
+                is_to_3_5 = self.target.series == (3, 5)
+                found += self._authentication(member) if is_to_3_5 else self._stored_members(member, statuses)
                 found += self._v2_content(member)
         return list({(finding.key, str(finding.facts)): finding for finding in found}.values())
 
-    def _readiness(self) -> Iterator[Finding]:
+    def _readiness(self, statuses: Sequence[MemberStatus]) -> Iterator[Finding]:
         """Report what keeps a roll from starting: removed members that are still listed, or an unhealthy cluster."""
-        statuses = self.cluster.probe()
         zombies = find_zombies(statuses, self.session.recorded)
         for zombie in zombies:
             yield _error("member-zombie", f"{zombie.member.ID:x}", balsadm("recover"), name=zombie.name)
@@ -212,19 +215,24 @@ class UpgradeCheck:
             remedy = ReleaseChange.of("upgrade", "--to", "PATH")
         return _error("upgrade-setting-removed", member.name, remedy, **facts, replacement=dict(setting.replacement))
 
-    def _stored_members(self, member: SurveyedMember) -> Iterator[Finding]:
-        """Report where the db's member list differs from the cluster's. For 3.5, report authentication instead."""
+    def _authentication(self, member: SurveyedMember) -> Iterator[Finding]:
+        """Report authentication, which must be off for the upgrade to 3.5."""
         assert member.status is not None
         try:
-            stored = read_stored_state(self.cluster, member.status, self.scratch)
+            if read_stored_state(self.cluster, member.status, self.scratch).has_auth:
+                yield _error("upgrade-auth", "", self.session.etcdctl("auth", "disable"))
+        except (Problem, RequestError, OSError) as error:
+            yield self._unchecked(member, "members", error)
+
+    def _stored_members(self, member: SurveyedMember, statuses: Sequence[MemberStatus]) -> Iterator[Finding]:
+        """Report where the db's member list, which etcd uses from 3.6 on, differs from the cluster's."""
+        assert member.status is not None
+        live = membership_of(statuses, "upgrade").members
+        try:
+            stored = self.stored.member_list(self.cluster, member.status, self.scratch, live)
         except (Problem, RequestError, OSError) as error:
             yield self._unchecked(member, "members", error)
             return
-        if self.target.series == (3, 5):  # 3.5 does not use the db's member list
-            if stored.has_auth:
-                yield _error("upgrade-auth", "", self.session.etcdctl("auth", "disable"))
-            return
-        live = membership_of(self.cluster.probe(), "upgrade").members
         replace_data = balsadm("recover member", member.name)
         for zombie in stored.zombies(live):
             is_cleaned = _CLEANS_ZOMBIES <= numbers(member.version) < (3, 6)

@@ -15,6 +15,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.operations.membership import program
@@ -22,6 +23,7 @@ from balsad.balsadm.operations.upgrade.check import UpgradeCheck
 from balsad.balsadm.operations.upgrade.cluster_version import downgrade_target
 from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.records import held_switch, read_records
+from balsad.balsadm.operations.upgrade.stored_data import StoredStates
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_obstacles
 from balsad.balsadm.output.reporter import Reporter
@@ -43,10 +45,12 @@ def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], ti
     _require_passed(check, selected)
     if not selected:
         return None
-    switches = []
-    for member in selected:
+
+    def switch_of(member: SurveyedMember) -> Switch:
         path = "" if target.image else program.installed_path(member.inspected.host, journal.stamp)
-        switches.append(_switch(check, member, path, timeout_s))
+        return _switch(check, member, path, timeout_s)
+
+    switches = on_all(selected, switch_of)
     # If no member of an older series would remain, the last one waits for --finalize.
     older = [member.name for member in members if series_of(member.version) < target.series]
     held = None
@@ -73,6 +77,7 @@ def plan_finalize(
     members: Sequence[SurveyedMember],
     journal: Journal,
     timeout_s: float,
+    stored: StoredStates,
 ) -> UpgradePlan | None:
     """Plan the switch of the member that is held back; None if all run the same series and none is."""
     pending = pending_switch(session, members)
@@ -84,7 +89,13 @@ def plan_finalize(
         return None
     target, (member,) = pending.new.release, select(members, [pending.name])
     check = UpgradeCheck(
-        session=session, output=output, cluster=cluster, members=members, target=target, scratch=journal.directory
+        session=session,
+        output=output,
+        cluster=cluster,
+        members=members,
+        target=target,
+        scratch=journal.directory,
+        stored=stored,
     )
     # A member cannot start its old program once the cluster version has risen, so only finalizing brings it back.
     is_down = not member.version and all(other.is_healthy for other in members if other is not member)

@@ -18,6 +18,7 @@ from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -139,10 +140,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         plan, log = self.plan, self.journal.path(_REHEARSAL_LOG)
         rehearsed: list[PortableSettings] = []
         with self._closing_on_failure(), unpacked_program(self.journal) as path:
-            for switch in plan.prepared:
-                settings = PortableSettings.of(
-                    reinspect(switch.change.host).require_stored().edited(switch.new.settings)
-                )
+            for switch, settings in zip(plan.prepared, on_all(plan.prepared, _settings_after), strict=True):
                 if settings in rehearsed:
                     continue
                 try:
@@ -155,8 +153,7 @@ class Rollout(RollingOperation[UpgradePlan]):
     def _install(self) -> None:
         """Copy the new program to the hosts, including that of the held member. No member uses it yet."""
         with self._closing_on_failure():
-            for switch in self.plan.prepared:
-                program.install_program(switch.change.host, self.journal)
+            on_all(self.plan.prepared, lambda switch: program.install_program(switch.change.host, self.journal))
 
     def _begin_downgrade(self) -> None:
         self._wait(partial(cluster_version.begin_downgrade, self.cluster, series_of(self.plan.downgrade_to)))
@@ -189,6 +186,10 @@ class Rollout(RollingOperation[UpgradePlan]):
             if isinstance(problem, HostUnreachable):
                 raise
             raise self.fail(problem) from None
+
+
+def _settings_after(switch: Switch) -> PortableSettings:
+    return PortableSettings.of(reinspect(switch.change.host).require_stored().edited(switch.new.settings))
 
 
 def _switched(switch: Switch) -> Note:

@@ -10,7 +10,7 @@ import json
 import os
 import tempfile
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
@@ -48,6 +48,25 @@ class StoredState:
             if member.id in self.removed_ids
             or (member.id, member.is_learner, frozenset(member.peer_urls)) not in stored
         ]
+
+
+@dataclass(slots=True)
+class StoredStates:
+    """What one command has read from the members' dbs, so that its second plan need not download them again.
+
+    A stored member list changes only with the cluster's. Authentication can be enabled at any time, so it is not kept.
+    """
+
+    _known: dict[tuple[int, frozenset[KnownMember]], StoredState] = field(default_factory=dict)
+
+    def member_list(
+        self, cluster: ClusterClient, member: MemberStatus, scratch: str, live: Sequence[KnownMember]
+    ) -> StoredState:
+        """Read the member's db once for each state of the cluster's member list. Raises like `read_stored_state`."""
+        key = (member.member.ID, frozenset(live))
+        if key not in self._known:
+            self._known[key] = read_stored_state(cluster, member, scratch)
+        return self._known[key]
 
 
 def read_stored_state(cluster: ClusterClient, member: MemberStatus, scratch: str) -> StoredState:

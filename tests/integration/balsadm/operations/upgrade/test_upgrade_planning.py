@@ -93,7 +93,7 @@ def test_finalizing_is_refused_if_the_new_program_is_gone(tmp_path: Path, monkey
     (tmp_path / f"etcd-{NEW}").unlink()
 
     with pytest.raises(Problem, match="upgrade-new-missing") as raised:
-        planner.plan_finalize(Mock(), Mock(), Mock(), members, Journal(str(tmp_path)), 1)
+        planner.plan_finalize(Mock(), Mock(), Mock(), members, Journal(str(tmp_path)), 1, Mock())
 
     assert (raised.value.code, raised.value.facts["path"]) == (REFUSED, f"{tmp_path}/etcd-{NEW}")
 
