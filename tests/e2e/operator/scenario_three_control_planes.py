@@ -190,6 +190,8 @@ def restore_to_a_time(cluster, judge):
     first.run("mkdir -p /var/backups/etcd")
     cluster.balsadm(first, "backup", "run", target)
     first.run(f"systemd-run --unit=follow balsadm backup follow {target}")
+    # A time before its start is in a gap, and cannot be restored.
+    wait_until(lambda: "Keeping all changes" in first.run("journalctl -u follow"), "backup follow", timeout_s=SLOW_S)
     judge.create(first, CONFIG_MAPS, "before-the-time")
     moment = stored_moment(cluster, first, target)
     judge.request(first, "DELETE", f"{CONFIG_MAPS}/before-the-time")

@@ -61,6 +61,7 @@ def enable_users(cluster: TlsCluster) -> None:
 
 def tls_context(cluster: TlsCluster) -> ssl.SSLContext:
     context = ssl.create_default_context(cafile=cluster.local["cacert"])
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, and this CA has no key usage
     context.load_cert_chain(cluster.local["cert"], cluster.local["key"])
     return context
 
