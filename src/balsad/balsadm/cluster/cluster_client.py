@@ -314,13 +314,22 @@ class ClusterClient(BlockingClient):
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""
-        return self.until("leader", lambda: next((member for member in self.probe() if member.role == "leader"), None))
+        return self.leader_and_members()[0]
+
+    def leader_and_members(self) -> tuple[MemberStatus, list[MemberStatus]]:
+        """Like `leader`, with the probe that has shown it. Between distant hosts, each probe costs six round trips."""
+
+        def attempt() -> tuple[MemberStatus, list[MemberStatus]] | None:
+            members = self.probe()
+            return next(((member, members) for member in members if member.role == "leader"), None)
+
+        return self.until("leader", attempt)
 
     def caught_up(
         self, member_id: int, name: str = "", require_alive: Callable[[], None] = lambda: None
     ) -> MemberStatus:
         """A member, once it has applied what the leader had when it was asked. `require_alive`: see `await_member`."""
-        leader = self.leader()
+        leader, probed = self.leader_and_members()
         assert leader.status is not None
         leader_index = leader.status.raftAppliedIndex
 
@@ -334,7 +343,7 @@ class ClusterClient(BlockingClient):
                     self.run(log_in(self.client))
             return None
 
-        return self.await_member(name or f"{member_id:x}", check, require_alive=require_alive)
+        return self.await_member(name or f"{member_id:x}", check, require_alive=require_alive, probed=probed)
 
     def await_member(
         self,
@@ -343,6 +352,7 @@ class ClusterClient(BlockingClient):
         seconds: float | None = None,
         *,
         require_alive: Callable[[], None] = lambda: None,
+        probed: list[MemberStatus] | None = None,
     ) -> T:
         """Wait for a member to catch up: until `check` returns a result for the state of all members. Raises Problem.
 
@@ -351,11 +361,13 @@ class ClusterClient(BlockingClient):
         further entry, so the leader is asked for the alarms: that request goes through the log and changes nothing.
 
         `require_alive` ends the wait by raising Problem. Unlike `check`, it is also called while no member responds.
+        `probed` is a probe that the caller has just made, and serves as the first.
         """
 
         def attempt() -> T | None:
+            nonlocal probed
             require_alive()
-            members = self.probe()
+            members, probed = probed or self.probe(), None
             result = check(members)
             if result is None and (leader := next((member for member in members if member.role == "leader"), None)):
                 with suppress(RequestError):  # the leader may need this member for a quorum

@@ -52,7 +52,7 @@ def require_leader_revision(cluster: ClusterClient, member_id: int, name: str) -
 
     Its hash may still be equal at its own revision, and a learner has none.
     """
-    leader = cluster.leader()
+    leader, probed = cluster.leader_and_members()
     assert leader.status is not None
     committed = leader.status.raftIndex
 
@@ -64,8 +64,8 @@ def require_leader_revision(cluster: ClusterClient, member_id: int, name: str) -
         return None
 
     # A status has its revision from before its applied index, so only a second one is evidence.
-    for _ in range(2):
-        if cluster.await_member(name, has_applied).revision >= leader.revision:
+    for first_probe in (probed, None):
+        if cluster.await_member(name, has_applied, probed=first_probe).revision >= leader.revision:
             return
     raise OtherKeys(name, leader.name, leader.revision)
 

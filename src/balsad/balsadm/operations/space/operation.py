@@ -146,14 +146,15 @@ class FreeSpace(Operation[SpacePlan]):
             members = self.runtime.pass_gate(
                 Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=self.plan.left_out)
             )
-            if not any(member.member.ID == voter.member.ID and member.is_alive for member in members):
+            present = next((member for member in members if member.member.ID == voter.member.ID), None)
+            if present is None or not present.is_alive:
                 raise self.fail(Problem("member-unhealthy-after", member=voter.name, state=Health.DOWN.value))
-            self._defragment_member(voter)
+            self._defragment_member(voter, is_leader=present.role == "leader")
             self.cluster.caught_up(voter.member.ID, voter.name)
             self.journal.write(part, StepState.DONE)
         return replace(self.plan, size_before=size_before, size_after=_largest_db_bytes(self._voters()))
 
-    def _defragment_member(self, voter: MemberStatus) -> None:
+    def _defragment_member(self, voter: MemberStatus, *, is_leader: bool) -> None:
         """Defragment a member if its disk has room, and leave no temporary file after a failure."""
         host = next((host for host in self.plan.hosts if host.name == voter.name), None)
         if host is not None:  # the plan has only the hosts whose disks could be examined
@@ -161,7 +162,8 @@ class FreeSpace(Operation[SpacePlan]):
             with suppress(HostUnreachable, FilesInUse):  # the plan has checked it
                 if (free_bytes := available_bytes(host)) is not None:
                     require_space(voter, host, free_bytes, self.plan.copy_bytes)
-        transfer_leadership(self.cluster, voter.name)
+        if is_leader:
+            transfer_leadership(self.cluster, voter.name)
         try:
             with durable_defragmentation(host):
                 self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
