@@ -54,7 +54,7 @@ class StoredState:
 class StoredStates:
     """What one command has read from the members' dbs, so that its second plan need not download them again.
 
-    A stored member list changes only with the cluster's. Authentication can be enabled at any time, so it is not kept.
+    etcd changes a stored member list only with the cluster's. `has_auth` may be outdated: use `read_stored_state`.
     """
 
     _known: dict[tuple[int, frozenset[KnownMember]], StoredState] = field(default_factory=dict)
