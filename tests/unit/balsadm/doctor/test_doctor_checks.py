@@ -195,7 +195,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         replace(HEALTHY, backups=(replace(HEALTHY.backups[0], state="unproven"), *HEALTHY.backups[1:])),
         "balsadm backup verify --restore-test",
     ),
-    "backup-same-disk": (with_machine(shares_disk=True), "balsadm protect --copy"),
+    "backup-same-disk": (with_machine(shares_disk=True), "balsadm protect --copy s3://BUCKET/PREFIX"),
     "space-forecast": (with_member(2, size=1_500_000_000, in_use=1_400_000_000), "balsadm recover space"),
     "open-to-all": (
         replace(

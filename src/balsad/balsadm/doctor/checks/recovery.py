@@ -83,5 +83,5 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
     if facts.copy_health is not None:  # there is a second target
         return
     if facts.backups and facts.machine is not None and facts.machine.shares_disk:
-        remedy = balsadm("protect", "--copy", f"s3://BUCKET/{facts.title}")
+        remedy = balsadm("protect", "--copy", "s3://BUCKET/PREFIX")
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
