@@ -27,7 +27,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
     **dict.fromkeys(
         (
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted", "undo-when"),
-            *("risk-not-accepted", "k8s-which-namespace"),
+            *("risk-not-accepted", "k8s-which-namespace", "no-deletion"),
             *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
             *(
                 "old-member-serves",

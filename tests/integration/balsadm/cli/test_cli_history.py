@@ -13,6 +13,7 @@ import pytest
 
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.client import Client
+from balsad.client.sync import Client as Blocking
 from balsad.testing import Member
 from tests.kit.balsadm.backup_kit import Clock, back_up
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -136,7 +137,26 @@ def test_a_prefix_given_as_a_key_gets_a_hint_on_how_to_list_it(source, revisions
     answer = balsadm("get", "/app/", *at(source))
 
     assert answer.code == 1
-    assert answer.error.startswith("3 keys begin with /app/. To list them: balsadm ls --prefix /app/\n")
+    command = answer.error.splitlines()[0].rpartition(": balsadm ")[2]
+    assert balsadm(*shlex.split(command)).out.split() == ["/app/a", "/app/b", "/app/c"]
+
+
+def test_the_advice_for_a_prefix_whose_deletion_was_compacted_leads_to_its_keys(tmp_path: Path) -> None:
+    with Member() as member:
+        flags = ("--endpoints", member.endpoint, "--target", tmp_path)
+        with Blocking([member.endpoint]) as client:
+            client.put("/app/a", "one")
+            assert balsadm("backup", "run", *flags).code == 0
+            client.delete_prefix("/app/")
+            client.kv.compact(client.kv.put("/other", "").header.revision, physical=True)
+
+        for point in ((), ("--at", "backup:latest")):
+            answer = balsadm("history", "/app/", *point, *flags)
+            commands = [line.rpartition(": balsadm ")[2] for line in answer.error.splitlines() if ": balsadm " in line]
+
+            assert (answer.code, len(commands)) == (1, 2 if point else 1)
+            for command in commands:
+                assert "/app/a" in balsadm(*shlex.split(command)).out
 
 
 def test_diff_reports_the_change_of_each_key(source, revisions: Revisions) -> None:

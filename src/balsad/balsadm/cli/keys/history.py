@@ -14,8 +14,8 @@ from balsad.balsadm.backup.catalog.chain import NO_LIMIT
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.keys.reading import facts_of, key_of, suggest_prefix
-from balsad.balsadm.cli.names import limit_of, shown
+from balsad.balsadm.cli.keys.reading import BACKUP_FLAGS, facts_of, key_of, suggest_prefix
+from balsad.balsadm.cli.names import limit_of, name_of, shown
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.live_deletions import live_deletions
 from balsad.balsadm.history.opening.points import BACKUP, FILE
@@ -41,7 +41,7 @@ def history(context: Context) -> None:
             return
         if not found:
             suggest_prefix(context, state, key)
-            raise Problem("no-history", code=FAILED, key=shown(key), quoted=quote(key), revision=state.revision)
+            raise _nothing_found(context, state.revision)
     versions = found[:limit]
     context.output.result["versions"] = [_version_facts(version) for version in versions]
     rows: list[tuple[str, ...]] = []
@@ -55,6 +55,15 @@ def history(context: Context) -> None:
         context.output.say("past.more-versions", limit=limit)
     if last_put := next((version for version in versions if version.kv is not None), None):
         context.output.say("past.history-next", key=quote(key), revision=last_put.point or last_put.revision)
+
+
+def _nothing_found(context: Context, revision: int) -> Problem:
+    """A deletion that was compacted still shows in a comparison with a backup."""
+    name, is_prefix = name_of(context)
+    if not is_prefix:
+        return Problem("no-history", code=FAILED, key=shown(name), quoted=quote(name), revision=revision)
+    command = balsadm("diff", os.fsdecode(name), "--prefix", "--from", "backup:latest", *context.given(*BACKUP_FLAGS))
+    return Problem("no-deletion", code=FAILED, prefix=shown(name), revision=revision, command=command)
 
 
 def _print_table(
@@ -117,7 +126,7 @@ def _suggest_undo(context: Context, prefix: bytes, deletions: Sequence[Deletion]
     before, after = largest.points
     # Between the steps of a loop, other clients may have deleted other keys.
     name = prefix if largest.first == largest.last or b"\0" in largest.prefix else largest.prefix
-    flags = context.given("target", "target-option", "identity", "timeline")
+    flags = context.given(*BACKUP_FLAGS)
     points = ("--to", before, "--until", after)
     mode = "--deleted-only" if largest.first == largest.last else "--undelete"
     command = balsadm("rollback", os.fsdecode(name), "--prefix", *points, mode, *flags)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
@@ -12,6 +15,9 @@ from balsad.balsadm.history.state import State
 from balsad.balsadm.invocation.context import Context
 from balsad.client.messages import KeyValue
 from balsad.ctl.go_text import bytes_of
+
+BACKUP_FLAGS: Final = ("target", "target-option", "identity", "timeline")
+"""The flags that say where a point in the backups is. A suggested command needs them too."""
 
 
 def get(context: Context) -> None:
@@ -53,7 +59,9 @@ def suggest_prefix(context: Context, state: State, name: bytes) -> None:
     """Suggest the command for a prefix if the user passed a prefix as a key."""
     with suppress(Problem):  # a user may not be permitted to read them
         if count := len(context.session.call(state.keys(name))):
-            context.output.note("past.keys-below", count=count, prefix=quote(name))
+            flags = context.given("at", *BACKUP_FLAGS)
+            command = context.output.advice(balsadm("ls", "--prefix", os.fsdecode(name), *flags))
+            context.output.note("past.keys-below", count=count, prefix=quote(name), command=command)
 
 
 def key_of(context: Context) -> bytes:
