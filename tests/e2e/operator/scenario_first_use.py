@@ -183,7 +183,7 @@ def copied_settings(operator):
     host.write(UNIT, original.run(f"cat {UNIT}"))
     host.run("systemctl daemon-reload")
     refused = on_host(host, "recover")
-    assert (refused["result"]["situation"], refused["next"]) == ("wrong-settings", ["balsadm recover --yes"])
+    assert (refused["result"]["situation"], refused["next"]) == ("wrong-settings", ["balsadm recover"])
     assert on_host(host, "recover", "--yes")["code"] == 0
     assert host.run(f"cat {UNIT}") == own
 
