@@ -31,6 +31,7 @@ ExecStart=/usr/local/bin/etcd
 """
 OUTCOMES = "Failed with result|ready to serve|starting a new election|ID mismatch|rejected connection"
 ROWS_MAX = 24
+DIFF_LINES = ("  -", "  +", "  @@")
 GUESSES = r"lost for good|must not be started|may still be starting"
 TLS = f"--cacert {PKI}/ca.pem --cert {PKI}/server.pem --key {PKI}/server.key"
 
@@ -162,7 +163,8 @@ def repair_unit(hosts):
 
 
 def names_cause(screen, mistake):
-    rows = sum(max(1, -(-len(line) // 80)) for line in screen.splitlines())
+    """The limit of rows does not apply to a diff, which is as long as the settings that it corrects."""
+    rows = sum(max(1, -(-len(line) // 80)) for line in screen.splitlines() if not line.startswith(DIFF_LINES))
     blames_firewall = "firewall" in screen and mistake.cause != "peer-port"
     is_right = re.search(mistake.words, screen) and not re.search(GUESSES, screen) and not blames_firewall
     return bool(is_right) and rows <= ROWS_MAX
