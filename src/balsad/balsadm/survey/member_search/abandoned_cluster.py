@@ -97,11 +97,13 @@ def _ask(
     own, *others = loop.run(ask_servers(client, [connection.endpoints[0], *urls])).values()
     loop.run(client.close())
 
+    # Without data and without another host in its settings, only the callers can name this member's cluster.
+    is_newcomer = not detected.has_data and not detected.initial_endpoints
     listing = []
     for other in others:
         if isinstance(other, ServerReport) and len(other.members) > 1:
             entry = other.member_at(detected.peer_urls)
-            if entry is not None and entry.client_urls:  # it has served there
+            if entry is not None and (entry.client_urls or is_newcomer):  # it has served there, or was just added
                 listing.append(other)
     responding = {hostname_of(other.endpoint) for other in others if isinstance(other, ServerReport)}
     return own if isinstance(own, ServerReport) else None, listing, responding
