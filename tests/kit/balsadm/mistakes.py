@@ -192,7 +192,9 @@ MISTAKES = {
         lambda host, _: host.settings.pop("peer-trusted-ca-file"), "ca-file", "peer-trusted-ca-file is not set"
     ),
     "wrong_key": Mistake(setting("peer-key-file", f"{PKI}/server.key"), "", "private key does not match"),
-    "all_existing": Mistake(setting("initial-cluster-state", "existing"), "", "initial-cluster-state", EVERYWHERE),
+    "all_existing": Mistake(
+        setting("initial-cluster-state", "existing"), "", "correct initial-cluster-state,", EVERYWHERE
+    ),
     "lone_public_unit": Mistake(_lone_public_unit, "address-missing", "has the address", ("m1",)),
     "no_names": Mistake(_only_own_name, "name-unresolved", "m1 does not resolve", EVERYWHERE),
     "all_firewalls": Mistake(_close_port, "peer-port", "firewall", EVERYWHERE),

@@ -39,7 +39,10 @@ def wrong_settings(case: Case) -> Iterator[Situation]:
         if case.answers.is_new:
             yield repaired_by(action, SituationId.WRONG_SETTINGS, *names)
         else:
-            situation = offered(action, SituationId.WRONG_SETTINGS, *names).with_facts(variant="new")
+            # No member may show the fault by itself, as when all wait for a running cluster.
+            settings = ", ".join(sorted({name for correction in corrections for name, _ in correction.settings}))
+            situation = offered(action, SituationId.WRONG_SETTINGS, *names)
+            situation = situation.with_facts(variant="new-named" if settings else "new", settings=settings)
             yield replace(situation, otherwise=recover_with("--from", "FILE"))
 
 

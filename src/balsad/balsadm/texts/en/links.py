@@ -37,6 +37,8 @@ TEXTS: Final[dict[str, str]] = {
     "situation.blocked.link": "¶Correct that, and then run:",
     "situation.wrong-settings": "¶Correct the settings of {members:and}:",
     "situation.wrong-settings.new": "¶If this is a new cluster that has never had data, correct the settings and start it:",
+    "situation.wrong-settings.new-named": "¶If this is a new cluster that has never had data, correct {settings:and}, and start it:",
+    "otherwise.wrong-settings.new-named": "If it has had data, name a snapshot file, a backup or a copied data directory:",
     "otherwise.wrong-settings.new": "If it has had data, name a snapshot file, a backup or a copied data directory:",
     "flag.new-cluster": "Confirm that the cluster has never had data, so that its members may start empty",
     "problem.peer-scheme-differs": "The other members would dial {member} at {url}, but it would listen at {value}. Nothing was changed. Set listen-peer-urls and initial-advertise-peer-urls together.",

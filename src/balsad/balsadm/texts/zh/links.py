@@ -37,6 +37,8 @@ TEXTS: Final[dict[str, str]] = {
     "situation.blocked.link": "¶请更正该问题，然后运行：",
     "situation.wrong-settings": "¶更正 {members:and} 的设置：",
     "situation.wrong-settings.new": "¶如果这是从未有过数据的新集群，请更正设置并启动：",
+    "situation.wrong-settings.new-named": "¶如果这是从未有过数据的新集群，请更正 {settings:and} 并启动：",
+    "otherwise.wrong-settings.new-named": "如果它曾有过数据，请指定快照文件、备份或复制出的数据目录：",
     "otherwise.wrong-settings.new": "如果它曾有过数据，请指定快照文件、备份或复制出的数据目录：",
     "flag.new-cluster": "确认集群从未有过数据，其成员可以以空数据启动",
     "problem.peer-scheme-differs": "其他成员会通过 {url} 连接 {member}，但它将监听 {value}。未做任何更改。请同时设置 listen-peer-urls 和 initial-advertise-peer-urls。",
