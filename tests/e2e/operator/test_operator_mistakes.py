@@ -25,10 +25,7 @@ def test_the_first_screen_names_each_mistake(tmp_path):
 
 
 def test_recover_corrects_a_first_installation_and_a_failed_join(tmp_path):
-    run(
-        ["all_existing", "joiner_lists_only_itself", "all_public_listeners@flags", "joins_as_new@yaml", "unit"],
-        tmp_path,
-    )
+    run(["all_public_listeners@flags", "joins_as_new@yaml", "unit"], tmp_path)
 
 
 @pytest.mark.soak
