@@ -1,19 +1,16 @@
-# shellcheck shell=sh disable=SC2154,SC3013
+# shellcheck shell=sh disable=SC2034,SC2154
 # The subcommands.
-
-# A probe for the lock could take it away from the starting member.
-has_opened() {
-    for open in /proc/[0-9]*/fd/*; do
-        if [ "$open" -ef "$db" ]; then return 0; fi
-    done
-    return 1
-}
 
 case "${1:-}" in
 stop)
     require_movable
     require_placeable
+    # etcd closes its db up to a second before it exits, and a start command may do nothing until then.
+    locker=''
+    if has_opened && grep -qs '^lock:' "/proc/$opener/fdinfo/${open##*/}"; then locker=$opener; fi
     stop_etcd
+    pid=$locker
+    await_exit 'stop it manually'
     echo "$name has stopped"
     ;;
 start)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -275,21 +276,43 @@ def test_new_data_belongs_to_the_owner_of_the_old(owned: str, tmp_path: Path) ->
     assert (tmp_path / "disk" / "member" / "wal" / "new").owner() == "nobody"
 
 
+@contextmanager
+def holding(data: Path, script: str) -> Iterator[subprocess.Popen]:
+    """A process that has locked the db on its descriptor 9, and then runs the script."""
+    db = data / "member" / "snap" / "db"
+    db.parent.mkdir(parents=True)
+    command = ["sh", "-ec", f'exec 9> "$0"; flock 9; echo; {script}', db]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        yield process
+
+
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("flock"), reason="flock is not installed")
 @pytest.mark.parametrize(("killed_after_s", "code"), [(95, 0), (1000, 1)])
 def test_stop_waits_until_a_hanging_etcd_is_killed(killed_after_s: int, code: int, tmp_path: Path) -> None:
-    """`sleep` only counts fifths of a second here, and removes the locked db when they are over."""
-    manifest, db = tmp_path / "already-moved.yaml", tmp_path / "data" / "member" / "snap" / "db"
-    db.parent.mkdir(parents=True)
-    db.touch()
+    """`sleep` only counts fifths of a second here, and kills the process when they are over."""
+    manifest = tmp_path / "already-moved.yaml"
     host = MemberHost(name="m1", data_dir=str(tmp_path / "data"), manifest=str(manifest), is_certain=True)
-    sleep = f'slept=0; sleep() {{ slept=$((slept + 1)); [ "$slept" -lt {5 * killed_after_s} ] || rm "$db"; }}\n'
-    (tmp_path / "m1.sh").write_text(sleep + script(host, "now"))
 
-    with db.open() as held:
-        fcntl.flock(held, fcntl.LOCK_EX)
+    with holding(tmp_path / "data", "read -r _") as etcd:
+        kill = f'[ "$slept" -lt {5 * killed_after_s} ] || {{ kill {etcd.pid}; command sleep 0.2; }}'
+        sleep = f"slept=0; sleep() {{ slept=$((slept + 1)); {kill}; }}\n"
+        (tmp_path / "m1.sh").write_text(sleep + script(host, "now"))
         done = subprocess.run(["sh", tmp_path / "m1.sh", "stop"], capture_output=True, text=True)
 
     assert done.returncode == code, done.stderr
     assert ("kubelet" in done.stderr) == bool(code)
+
+
+@pytest.mark.skipif(not shutil.which("flock"), reason="flock is not installed")
+def test_stop_waits_for_the_exit_of_an_etcd_that_has_closed_its_db(tmp_path: Path) -> None:
+    with holding(tmp_path / "data", "trap 'exec 9>&-' TERM; read -r _ || sleep 1") as etcd:
+        host = MemberHost(
+            name="m1", data_dir=str(tmp_path / "data"), stop=f"kill {etcd.pid}", start="true", is_certain=True
+        )
+        write_script(host, str(tmp_path), "now")
+
+        subprocess.run(["sh", tmp_path / "m1.sh", "stop"], check=True)
+
+        assert not Path(f"/proc/{etcd.pid}/cmdline").read_bytes()
