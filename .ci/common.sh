@@ -35,6 +35,6 @@ build_sdist() { download "$UV" build -q --sdist --python .venv --out-dir "$scrat
 
 # The compiled wheel, from the sdist. At the lowest priority, it can use the idle time of a test run.
 build_wheel() {
-    TIMEOUT_S=4500 download nice -n 19 env BALSAD_COMPILE=1 \
+    TIMEOUT_S=4500 download nice -n 19 env BALSAD_COMPILE=1 CC="$PWD/.ci/quick-cc" \
         "$UV" build -q --wheel --python .venv --out-dir "$scratch/dist" "$scratch"/dist/*.tar.gz
 }
