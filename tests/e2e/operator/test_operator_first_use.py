@@ -4,20 +4,20 @@ import pytest
 
 from tests.kit.installations.catalog import INSTALLATIONS
 from tests.kit.installations.cluster import run_in_sandbox
-from tests.kit.processes.variants import soak_except
 
 SCENARIOS = "tests.e2e.operator.scenario_first_use"
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(2500)]
 
 
-@pytest.mark.parametrize("name", soak_except("guide", INSTALLATIONS))
+@pytest.mark.soak  # CI has the recorded outages `healthy` and `all-stopped`
+@pytest.mark.parametrize("name", INSTALLATIONS)
 def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name, tmp_path):
     run_in_sandbox(SCENARIOS, name, "found", tmp_path)
 
 
 @pytest.mark.parametrize(
     "disasters",
-    ["healthy+power_cut+lost_host", "no_data+full_database+lost_majority+new_addresses", "forced_new_cluster"],
+    ["healthy+power_cut+lost_host", "no_data+full_database+lost_majority+new_addresses"],
 )
 def test_recover_alone_repairs_the_common_disasters(disasters, tmp_path):
     run_in_sandbox(SCENARIOS, "guide", disasters, tmp_path)
@@ -31,6 +31,7 @@ def test_recover_alone_repairs_the_common_disasters(disasters, tmp_path):
         pytest.param("lost_settings+broken_program+wrong_peer_urls", marks=pytest.mark.soak),
         pytest.param("leaked_connections+loopback_clients", marks=pytest.mark.soak),
         pytest.param("deleted_logs+all_on_empty_directories", marks=pytest.mark.soak),
+        pytest.param("forced_new_cluster", marks=pytest.mark.soak),  # CI has its recorded outage
         pytest.param("rolled_back", marks=pytest.mark.soak),
     ],
 )

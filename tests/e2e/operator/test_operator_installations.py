@@ -7,7 +7,7 @@ from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.variants import soak
 
-IN_CI = "restart --set+certs renew+recover quorum+upgrade+member move"
+IN_CI = "restart --set+certs renew+upgrade+member move"
 """CI runs the other operations on other layouts. Only this test upgrades a package, and etcd 3.4."""
 
 
@@ -27,6 +27,7 @@ def test_the_operations_that_rewrite_files_work_on_debians_package(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.soak  # CI has the recorded outage `kubeadm-damaged-member`
 def test_a_member_under_a_real_kubelet_is_repaired(tmp_path):
     run_in_sandbox("tests.e2e.operator.scenario_installations", "kubeadm", "recover member", tmp_path)
 

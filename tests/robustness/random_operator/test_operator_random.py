@@ -80,7 +80,7 @@ def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed},tasks", tmp_path, 900, body=PROGRAM)
 
 
-@pytest.mark.parametrize("seed", cases(OUTAGE_SEEDS, in_ci=(3, 7, 12)))
+@pytest.mark.parametrize("seed", cases(OUTAGE_SEEDS, in_ci=(12,)))
 def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
