@@ -16,8 +16,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 @pytest.mark.parametrize(
     ("scenario", "layout", "server", "key_type"),
     [
-        ("renewal_under_load+unrecorded_member_is_renewed+all_expired", "guide", "3.5", "rsa"),
-        ("ca_expires_tomorrow", "kubeadm", "balsad", "ecdsa"),
+        ("renewal_under_load+unrecorded_member_is_renewed+all_expired", "guide", "3.5", "ecdsa"),
+        ("ca_expires_tomorrow", "kubeadm", "balsad", "rsa"),
     ],
 )
 def test_scenario(scenario: str, layout: str, server: str, key_type: str, tmp_path: Path) -> None:

@@ -41,7 +41,10 @@ _TIMEOUTS = dict.fromkeys(
     ("controlPlaneComponentHealthCheck", "kubeletHealthCheck", "kubernetesAPICall", "etcdAPICall", "tlsBootstrap"),
     "10m",
 )
+_RARE_COLLECTIONS = {"extraEnvs": [{"name": "GOGC", "value": "400"}]}
+"""Go's garbage collector then takes less of the CPU."""
 _KUBELET_UNIT = """[Service]
+Environment=GOGC=400
 EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
 ExecStart=/usr/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf \\
     --kubeconfig=/etc/kubernetes/kubelet.conf --config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS
@@ -120,8 +123,9 @@ class ControlPlanes:
             "imageRepository": "localhost",
             "encryptionAlgorithm": "ECDSA-P256",
             "etcd": {"local": {"imageTag": etcd_image(SERIES).partition(":")[2], **timing}},
-            "controllerManager": election,
-            "scheduler": election,
+            "apiServer": _RARE_COLLECTIONS,
+            "controllerManager": election | _RARE_COLLECTIONS,
+            "scheduler": election | _RARE_COLLECTIONS,
             "dns": {"disabled": True},
             "proxy": {"disabled": True},
         }
