@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import sys
 import traceback
 from collections.abc import Callable
@@ -23,6 +22,7 @@ from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import NoSpaceError, RequestError
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
+from tests.kit.processes.balsadm_runs import run_balsadm, run_until_killed
 from tests.kit.processes.servers import newest
 
 PORTS = {"pg": 2379, "kube": 2479}
@@ -30,9 +30,6 @@ DATA = {"pg": "/var/lib/pg-etcd", "kube": "/var/lib/etcd"}
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 QUOTA = 8_000_000
 _OWN = ("/var/lib/systemd/", "/var/log/", "/etc/.pwd")
-
-
-_BALSADM = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 
 
 def flags_of(cluster: str, host: SystemdHost, hosts: list[SystemdHost]) -> list[str]:
@@ -112,8 +109,8 @@ class Cluster:
         host.run(f"rm -rf {DATA[self.name]}/member")
 
     def balsadm(self, *words: str, killed: str = "") -> None:
-        program = ["-m", "tests.kit.programs.killed_repair", killed, "during"] if killed else ["-c", _BALSADM]
-        done = subprocess.run([sys.executable, *program, "-C", self.name, *words], capture_output=True, text=True)
+        words = ("-C", self.name, *words)
+        done = run_until_killed(killed, "during", *words) if killed else run_balsadm(*words)
         print(done.stdout + done.stderr, flush=True)
         assert done.returncode == (-9 if killed else 0), f"{words}: {done.returncode}"
 

@@ -9,7 +9,6 @@ import json
 import os
 import re
 import shlex
-import signal
 import socket
 import subprocess
 import sys
@@ -23,6 +22,7 @@ from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.cluster import client_url, installed_cluster
 from tests.kit.installations.containers import Compose, etcd_image
 from tests.kit.installations.machine import Machine
+from tests.kit.processes.balsadm_runs import kill_in_step, run_balsadm
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.waiting import wait_until
 
@@ -54,17 +54,15 @@ def found(operator):
 def recover(operator, *arguments, code=0, typed="", at=0):
     """`typed` are the operator's answers on a terminal."""
     endpoint = client_url(operator.cluster.members[at])
-    command = [*BALSADM, f"--endpoints={endpoint}", "recover", *arguments]
+    words = [f"--endpoints={endpoint}", "recover", *arguments]
     print(f"$ balsadm recover {' '.join(arguments)}", flush=True)
     if not typed:
-        done = subprocess.run(
-            [*command, "--yes", "-w", "json"], capture_output=True, text=True, stdin=subprocess.DEVNULL
-        )
+        done = run_balsadm(*words, "--yes", "-w", "json")
         print(done.stderr)
         return json_output(done, code)
     controller, terminal = os.openpty()
     os.write(controller, typed.format(name=endpoint).encode())
-    done = subprocess.run(command, stdin=terminal, capture_output=True, text=True, timeout=600)
+    done = subprocess.run([*BALSADM, *words], stdin=terminal, capture_output=True, text=True, timeout=600)
     os.close(controller)
     os.close(terminal)
     print(done.stdout, done.stderr)
@@ -292,15 +290,7 @@ def second_failure(operator):
     """Another member stops while a replacement is interrupted, and takes the quorum with it."""
     first, other, lost = operator.cluster.members
     operator.damage(lost)
-    killed = [
-        sys.executable,
-        "-m",
-        "tests.kit.programs.killed_repair",
-        "3",
-        "before",
-        f"--endpoints={client_url(first)}",
-    ]
-    assert subprocess.run([*killed, "recover", "member", lost.name, "--yes"]).returncode == -signal.SIGKILL
+    kill_in_step(3, "before", f"--endpoints={client_url(first)}", "recover", "member", lost.name, "--yes")
     operator.installation.stop(other)
     assert subcommands(recover(operator)) == ["", "recover resume"]
 

@@ -15,6 +15,7 @@ from balsad.balsadm.base.journal import unfinished
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios
 from tests.kit.hosts.upgrades import scripted_release
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.waiting import TIMEOUT_S
 
 HOSTS = {
@@ -35,8 +36,7 @@ def kill_before(cluster: TlsCluster, step: str, *words: str) -> None:
     """`step` is the beginning of a line of the plan; the last such step counts."""
     plan = cluster.balsadm(*words, "--dry-run")["result"]["plan"]
     number = max(number for number, line in enumerate(plan, 1) if line.startswith(step))
-    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), "before"]
-    assert subprocess.run([*program, *words, "--yes"]).returncode == -9
+    kill_in_step(number, "before", *words, "--yes")
 
 
 def exceed_quota(cluster: TlsCluster) -> None:

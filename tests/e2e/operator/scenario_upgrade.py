@@ -28,6 +28,7 @@ from tests.kit.hosts.upgrades import (
     scripted_release,
     tls_context,
 )
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
 OLD, HELD, NEW = ["3.5"] * 3, ["3.5", "3.6", "3.6"], ["3.6"] * 3
@@ -306,8 +307,7 @@ def killed_and_rolled_back(cluster: TlsCluster) -> None:
     before, command = configuration(cluster), ("upgrade", "--to", release(cluster, "3.6"))
 
     def kill(step: int, *args: str) -> None:
-        killer = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(step), "after"]
-        assert subprocess.run([*killer, *args, "--yes"]).returncode == -9
+        kill_in_step(step, "after", *args, "--yes")
         cluster.wait_until_serving()
 
     with application(cluster):

@@ -20,6 +20,7 @@ import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,7 @@ from tests.kit.certs.pki import CLIENT, SERVER, Pki, key_pem
 from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
+from tests.kit.processes.balsadm_runs import run_balsadm, run_until_killed
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.processes.servers import balsad, newest, real_34
 from tests.kit.real import etcd_351
@@ -40,7 +42,6 @@ from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
 UNIT = "/usr/lib/systemd/system/etcd.service"
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 DATA_DIR = "/data/etcd/data"
-_BALSADM = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 _VOLATILE = ("/var/lib/systemd/", "/var/log/", "/etc/.pwd", f"{DATA_DIR}/member/", "/var/lib/etcd/data/member/")
 
 
@@ -242,7 +243,7 @@ class TlsCluster:
 
     def balsadm(self, *words: str, code: int = 0) -> dict:
         """Run balsadm with `-w json`, check its exit code, and return the JSON object."""
-        return json_output(self._run(["-c", _BALSADM], words), code)
+        return json_output(self._run(run_balsadm, words), code)
 
     def kill_at_each_step(self, *words: str, moment: str = "during", last: Sequence[str] = ()) -> dict:
         """Run a command that is killed in step 1, resumed and killed in step 2, and so on, then let it finish.
@@ -250,13 +251,13 @@ class TlsCluster:
         `last` has more flags for the run that finishes.
         """
         for step in range(1, len(self.balsadm(*words, "--dry-run")["result"]["plan"]) + 1):
-            done = self._run(["-m", "tests.kit.programs.killed_repair", str(step), moment], (*words, "--yes"))
+            done = self._run(partial(run_until_killed, step, moment), (*words, "--yes"))
             assert done.returncode == -9, describe(done)
         return self.balsadm(*words, *last, "--yes")
 
-    def _run(self, program: Sequence[str], args: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    def _run(self, run, args: Sequence[str]) -> subprocess.CompletedProcess[str]:
         began = time.monotonic()
-        done = subprocess.run([sys.executable, *program, "-w", "json", *args], capture_output=True, text=True)
+        done = run("-w", "json", *args)
         head = f"$ balsadm {' '.join(args)}  # exit code {done.returncode}, {time.monotonic() - began:.1f} s"
         print(f"{head}\n{done.stderr}{done.stdout[:1500]}", flush=True)
         return done

@@ -4,7 +4,6 @@ import json
 import os
 import ssl
 import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -18,6 +17,7 @@ from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.catalog import INSTALLATIONS
 from tests.kit.installations.machine import Machine
 from tests.kit.processes import sandbox
+from tests.kit.processes.balsadm_runs import run_balsadm
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.waiting import wait_until
 
@@ -134,8 +134,7 @@ class InstalledCluster:
     def balsadm(self, *arguments, codes=()):
         """The exit code and the JSON output of a command. `codes` restricts the exit code."""
         began = time.monotonic()
-        command = [sys.executable, "-c", "from balsad.balsadm.cli import main; main()", "-w", "json", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+        done = run_balsadm("-w", "json", *arguments)
         print(f"$ balsadm {' '.join(arguments)}  # exit code {done.returncode}, {time.monotonic() - began:.0f} s")
         print(done.stderr + (done.stdout[:3000] if done.returncode else ""), end="", flush=True)
         return done.returncode, json_output(done, *codes)

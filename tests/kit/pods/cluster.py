@@ -22,6 +22,7 @@ from tests.kit import judges
 from tests.kit.certs.authority import Authority
 from tests.kit.pods import images
 from tests.kit.pods.kubernetes import HERE, SERIES, changes, items, kubectl
+from tests.kit.processes.balsadm_runs import run_balsadm
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.random_operator.oracle import Oracle, Process, RequestFailed
 from tests.kit.waiting import wait_until
@@ -215,11 +216,11 @@ class PodCluster:
 
     def balsadm(self, *arguments, code=0, variables=None):
         """Returns the JSON output. `code` is the expected exit code, or None for any."""
-        command, began = [BALSADM, "-w", "json", *arguments], time.monotonic()
+        began = time.monotonic()
         print("$ balsadm", *arguments)
         environment = self.environment | (variables or {})
         self.mounted_beside_members.clear()
-        done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        done = run_balsadm("-w", "json", *arguments, env=environment)
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
         assert code in (None, done.returncode) and "Traceback" not in done.stderr, describe(done)
         output = json_output(done)

@@ -4,8 +4,8 @@
                                  |-- fork --> member                 continues as `python -m balsad FLAGS`
                                  `-- exit status, through a pipe, when the member has exited
 
-The imports take half a second of CPU, and the tests start thousands of members. In the full soak each member is
-started normally.
+The imports take half a second of CPU, and the tests start thousands of members. balsadm is forked from a second
+template, which has also imported that. In the full soak each program is started normally.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from tests.kit.processes import started
+from tests.kit.processes.preloading import modules_to_preload
 from tests.kit.tiers import FULL_SOAK
 
 ROOT: Final = Path(__file__).resolve().parents[3]
@@ -59,6 +60,7 @@ def launch(
     network: str = "",
     *,
     out: IO[bytes] | None = None,
+    is_balsadm: bool = False,
 ) -> Any:
     """Start a process in its own session that writes to `log`. Return a Popen or an equivalent.
 
@@ -83,7 +85,7 @@ def launch(
         place = {"directory": os.path.abspath(directory), "network": network}
         request = json.dumps({"command": command, "environ": environ, **place}).encode()
         with _ONE_AT_A_TIME:
-            socket.send_fds(_template(), [request], [out.fileno(), log.fileno(), status_fd])
+            socket.send_fds(_template(is_balsadm), [request], [out.fileno(), log.fileno(), status_fd])
     finally:
         os.close(status_fd)
     return Forked(os.fdopen(outcome, "rb", buffering=0), command)
@@ -103,11 +105,11 @@ def run(command: Sequence[str], environ: dict[str, str], timeout_s: float) -> tu
 
 
 @functools.cache
-def _template() -> socket.socket:
+def _template(is_balsadm: bool) -> socket.socket:
     ours, its = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with its:
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.kit.processes.fork_server", str(its.fileno()), ROOM],
+            [sys.executable, "-m", "tests.kit.processes.fork_server", str(its.fileno()), str(is_balsadm), ROOM],
             cwd=ROOT,
             stdin=subprocess.DEVNULL,
             pass_fds=[its.fileno()],
@@ -216,7 +218,7 @@ def _enter(network: str) -> None:
 
 
 def _run() -> None:
-    for name in LOADED:
+    for name in (*LOADED, *(modules_to_preload() if sys.argv[2] == "True" else ())):
         importlib.import_module(name)
     gc.collect()
     gc.freeze()

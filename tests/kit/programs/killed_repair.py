@@ -13,7 +13,7 @@ from typing import Any
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cli import main
-from balsad.balsadm.operations.engine import steps
+from balsad.balsadm.operations.engine import runner, steps
 
 MOMENTS = ("before", "during", "after", "noted")
 DURING_S = 0.1
@@ -47,12 +47,11 @@ def perform(journal: Journal, plan: Sequence[steps.Step], tell: Callable[..., No
     if number <= len(whole):
         step = whole[number - 1]
         whole[number - 1] = replace(step, do=killed(step.do, moment))
-    _perform(journal, whole, heard)
+    steps.perform(journal, whole, heard)
 
 
 if __name__ == "__main__":
     number, moment = int(sys.argv[1]), sys.argv[2]
     del sys.argv[1:3]
-    _perform = steps.perform
-    steps.perform = perform
+    runner.perform = perform
     sys.exit(main())

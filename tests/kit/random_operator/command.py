@@ -27,6 +27,7 @@ from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Brief, Detail, Headline, Indented, NextStep
 from balsad.balsadm.texts import Note
 from balsad.ctl.console import Console
+from tests.kit.processes.preloading import modules_to_preload
 from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.planted import ACTION, PLANTED, skip_step
 from tests.kit.random_operator.platform import ThreadHosts, enter_host
@@ -82,7 +83,7 @@ class Result:
 
 
 def preload():
-    _FORKS.set_forkserver_preload([__name__, *shortcuts.modules_to_preload()])
+    _FORKS.set_forkserver_preload([__name__, *modules_to_preload()])
 
 
 def run_balsadm(workstation, arguments, on_event):

@@ -1,28 +1,16 @@
 """What thread hosts do differently to save CPU time. Real hosts use none of it."""
 
 import asyncio
-import pkgutil
 import tempfile
 from pathlib import Path
 from unittest.mock import patch
 
-import balsad.balsadm
 from balsad.balsadm.backup.verification.restore_test import RestoreTest
 from balsad.balsadm.backup.verification.trial import examine
 from balsad.server.offline import wal_scan
 from balsad.server.storage.wal.options import WalOptions
 
 SEGMENT_BYTES = 256_000
-
-
-def modules_to_preload():
-    """For a server from which balsadm's processes are forked."""
-    modules = [module.name for module in pkgutil.walk_packages(balsad.balsadm.__path__, "balsad.balsadm.")]
-    unused = (".ui", ".demo", ".zh", ".sftp", ".objects", ".s3_listing")
-    needed = [name for name in modules if not any(part in name for part in unused)]
-    needed += [f"balsad.client.{name}" for name in ("cluster", "continuity", "lease", "maintenance", "watch")]
-    needed += [f"balsad.server.{name}" for name in ("embed", "offline.restore", "offline.new_member")]
-    return ["balsad.base.tls.client", "encodings.idna", "_strptime", *needed]
 
 
 def use_small_wal_segments():

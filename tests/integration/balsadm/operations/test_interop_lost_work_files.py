@@ -3,9 +3,6 @@
 import os
 import shlex
 import shutil
-import signal
-import subprocess
-import sys
 
 import pytest
 
@@ -14,6 +11,7 @@ from tests.integration.balsadm.operations.test_interop_recover_quorum import wai
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.processes.variants import soak
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -25,9 +23,7 @@ DAMAGES = {
 
 
 def kill_before_step(number, *command):
-    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), "before", *command, "--yes"]
-    done = subprocess.run(program, capture_output=True, text=True, timeout=300)
-    assert done.returncode == -signal.SIGKILL, done.stderr
+    kill_in_step(number, "before", *command, "--yes")
 
 
 def damage_work_files(cluster, damage, pattern="**/*"):

@@ -10,7 +10,6 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -36,6 +35,7 @@ from balsad.server.storage.backend import Backend
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.processes.servers import newest
 from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
@@ -69,9 +69,7 @@ def run(command, code=0, error=""):
 
 
 def kill_before_step(number, command):
-    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), "before"]
-    done = subprocess.run([*program, *command.split(), "--yes"], capture_output=True, timeout=300)
-    assert done.returncode == -9, done.stderr
+    kill_in_step(number, "before", *command.split(), "--yes")
 
 
 def value_at(host: Host, key: str) -> str | None:

@@ -41,6 +41,7 @@ from balsad.errors import MemberNotFoundError, NoLeaderError, RequestError
 from balsad.server.offline.db_store import open_buckets
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, operated
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.processes.servers import newest
 from tests.kit.samples import FORMAT_SAMPLES
 from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
@@ -103,9 +104,7 @@ def run_elsewhere(cluster, *args):
 
 
 def kill_at(step, command):
-    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(step), "before"]
-    done = subprocess.run([*program, *command.split(), "--yes"], capture_output=True, timeout=300)
-    assert done.returncode == -9, done.stderr
+    kill_in_step(step, "before", *command.split(), "--yes")
 
 
 def client_of(host):

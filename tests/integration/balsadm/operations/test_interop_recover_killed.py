@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import itertools
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,6 +11,7 @@ import pytest
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import Hosts, operated
+from tests.kit.processes.balsadm_runs import kill_in_step, run_until_killed
 from tests.kit.processes.variants import soak
 from tests.kit.programs.killed_repair import MOMENTS
 
@@ -49,8 +48,7 @@ def test_a_repair_killed_in_every_step_resumes(
         codes = []
         for number in itertools.count(1):
             for moment in MOMENTS:
-                program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), moment, "recover"]
-                done = subprocess.run([*program, *command], capture_output=True, text=True, timeout=300)
+                done = run_until_killed(number, moment, "recover", *command)
                 codes.append(done.returncode)
                 assert done.returncode in (0, -9), f"{number}, {moment}: {done.stderr}{cluster.logs()}"
                 if done.returncode == 0:
@@ -65,8 +63,7 @@ def test_a_repair_killed_in_every_step_resumes(
 
 
 def kill_before_the_stop_and_damage_the_copies(directory: Path, *command: str) -> None:
-    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", "2", "before", "recover", *command, "--yes"]
-    assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
+    kill_in_step(2, "before", "recover", *command, "--yes")
     staged = list(directory.glob("**/repair.*/db.*"))
     local = list(directory.glob("**/repairs/*/new.db"))
     assert staged and local
@@ -91,8 +88,7 @@ def test_a_resume_makes_damaged_copies_again(tmp_path: Path, monkeypatch: pytest
 
 def test_the_same_command_resumes_an_interrupted_repair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "balsad", monkeypatch, size=1):
-        program = [sys.executable, "-m", "tests.kit.programs.killed_repair", "3", "before", "recover", "space", "--yes"]
-        assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
+        kill_in_step(3, "before", "recover", "space", "--yes")
 
         status = balsadm("status", "-w", "json")
         other = balsadm("recover", "reset", "--yes")

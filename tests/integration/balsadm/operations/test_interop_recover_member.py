@@ -6,8 +6,6 @@ import json
 import os
 import shutil
 import signal
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
@@ -29,6 +27,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.counting import count_inspections
 from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Host, Hosts, operated
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.waiting import wait_until
 
 
@@ -202,18 +201,7 @@ def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: p
 def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A repair may be resumed hours after its plan was made."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
-        program = [
-            sys.executable,
-            "-m",
-            "tests.kit.programs.killed_repair",
-            "1",
-            "before",
-            "recover",
-            "member",
-            "m3",
-            "--yes",
-        ]
-        assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
+        kill_in_step(1, "before", "recover", "member", "m3", "--yes")
         cluster[1].kill()
 
         ended = balsadm("recover", "resume")

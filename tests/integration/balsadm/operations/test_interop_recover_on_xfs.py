@@ -2,13 +2,13 @@
 
 import shutil
 import subprocess
-import sys
 
 import pytest
 
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.balsadm_runs import kill_in_step
 from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
@@ -47,9 +47,7 @@ def test_the_member_joins_as_a_learner_and_a_machine_without_the_journal_promote
             cluster.put(f"load/{number}", "kept")
         cluster[1].kill()
         shutil.rmtree(cluster[1].data_dir / "member")
-        program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(PROMOTE_STEP), "before"]
-        killed = subprocess.run([*program, "recover", "member", "m2", "--yes"], capture_output=True, text=True)
-        assert killed.returncode == -9, killed.stdout + killed.stderr
+        kill_in_step(PROMOTE_STEP, "before", "recover", "member", "m2", "--yes")
         wait_until(lambda: role_of("m2") == "learner")
 
         monkeypatch.setenv("BALSAD_STATE_DIR", str(xfs / "other-state"))

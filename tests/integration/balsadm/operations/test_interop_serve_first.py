@@ -5,8 +5,6 @@ import itertools
 import os
 import shutil
 import signal
-import subprocess
-import sys
 from contextlib import ExitStack, closing
 
 import pytest
@@ -34,6 +32,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.hosts.ssh_hosts import HOST, ssh_hosts
+from tests.kit.processes.balsadm_runs import run_until_killed
 from tests.kit.processes.servers import HeldPort
 from tests.kit.processes.variants import soak
 from tests.kit.programs.killed_repair import MOMENTS
@@ -101,8 +100,7 @@ def test_no_resume_returns_to_the_old_data_once_the_survivor_has_served(moments,
 
         command = ["quorum", "--yes"]
         for number, moment in itertools.product(range(1, len(STEPS) + 1), moments):
-            program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), moment, "recover"]
-            done = subprocess.run([*program, *command], capture_output=True, text=True, timeout=300)
+            done = run_until_killed(number, moment, "recover", *command)
             assert done.returncode == -signal.SIGKILL, f"{number}, {moment}: {done.stderr}{cluster.logs()}"
             command = ["resume"]
             if (STEPS[number - 1], moment) == ("place-all", "after"):  # the journal does not yet say that it serves

@@ -40,7 +40,8 @@ from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.model.hosts import InProcessRestoreTest
-from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
+from tests.kit.processes.preloading import modules_to_preload
+from tests.kit.random_operator.shortcuts import use_small_wal_segments
 from tests.kit.waiting import TIMEOUT_S
 
 GUARD_TIMINGS = history.Timings(check_interval_s=2.5, recheck_s=0.7, behind_s=4.0)
