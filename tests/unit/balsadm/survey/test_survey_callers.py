@@ -46,9 +46,12 @@ def test_callers_are_found_once_a_starting_member_listens(monkeypatch, may_be_re
     assert found == expected
 
 
-def test_a_connection_that_is_dropped_at_once_is_seen_where_peers_are_expected(monkeypatch):
-    ticks, tables = itertools.count(step=0.1), iter([["10.0.0.2"], [], ["10.0.0.3"]])
-    monkeypatch.setattr(callers, "time", SimpleNamespace(monotonic=lambda: next(ticks)))
+@pytest.mark.parametrize("elapsed_s", [0.1, 1.0], ids=["idle host", "busy host"])
+def test_a_connection_that_is_dropped_at_once_is_seen_where_peers_are_expected(monkeypatch, elapsed_s):
+    """Each reading takes 0.1 s of CPU time."""
+    clock, cpu_clock = itertools.count(step=elapsed_s), itertools.count(step=0.1)
+    tables = iter([["10.0.0.2"], [], ["10.0.0.3"]])
+    monkeypatch.setattr(callers, "time", SimpleNamespace(monotonic=clock.__next__, thread_time=cpu_clock.__next__))
     monkeypatch.setattr(callers, "_connected_to", lambda port: next(tables, []))
 
     found = callers.find_callers(["https://10.0.0.1:2380"], is_running=True, expects_peers=True)

@@ -29,6 +29,7 @@ from balsad.balsadm.base.urls import bracketed
 from balsad.balsadm.hosts.model.host import hostname_of
 
 _LISTEN_S: Final = 0.5
+_WATCH_S_MAX: Final = 10.0
 _CONNECT_S: Final = 1.5
 _START_S: Final = 2.0
 """After this time, a process that was starting listens or has exited."""
@@ -57,13 +58,19 @@ def _present_callers(peer_urls: Iterable[str], *, is_running: bool, watch_s: flo
         host, port = hostname_of(url), address_of(url).rpartition(":")[2]
         if is_loopback(host) or not port.isdecimal():
             continue
-        deadline = time.monotonic() + watch_s
-        callers.update(_connected_to(int(port)))
-        while is_running and time.monotonic() < deadline:
-            callers.update(_connected_to(int(port)))
+        callers.update(_watch_table(int(port), watch_s if is_running else 0.0))
         if not is_running:  # a starting process is about to need its port
             callers.update(_listen_briefly(host, int(port)))
     return sorted(caller for caller in callers if not is_loopback(caller))[:_CALLERS_MAX]
+
+
+def _watch_table(port: int, watch_s: float) -> set[str]:
+    """Read the table for `watch_s`. On a busy host, only the time in which this thread has run counts."""
+    deadline, cpu_deadline = time.monotonic() + _WATCH_S_MAX, time.thread_time() + watch_s
+    callers = set(_connected_to(port))
+    while watch_s and time.thread_time() < cpu_deadline and time.monotonic() < deadline:
+        callers.update(_connected_to(port))
+    return callers
 
 
 def find_open_peer_urls(hosts: Sequence[str], own_peer_url: str) -> dict[str, str]:
