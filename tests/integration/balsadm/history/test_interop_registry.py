@@ -90,7 +90,7 @@ def test_a_restore_of_a_serving_cluster_after_the_leader_has_queued_again(site, 
 
 @pytest.mark.parametrize("age_s", [0, TTL_S + 1], ids=["recent", "older-than-the-leases"])
 def test_a_total_loss(site, tmp_path, age_s):
-    before, (leader,) = site.registered(), site.services.leaders()
+    before = site.registered()
     site.run("backup", "run", "--target", tmp_path / "backups")
     time.sleep(age_s)
     for host in site.cluster.hosts:
@@ -99,6 +99,7 @@ def test_a_total_loss(site, tmp_path, age_s):
 
     output = site.run("restore", "latest", "--target", tmp_path / "backups", "--yes")
 
-    # A follower's campaign ends with the compaction, at any moment from now on, and it registers with a new lease.
-    assert age_s or site.registered()[leader] == before[leader]
+    # The election is left out with its leases. So each service notices, and registers again without a restart.
+    wait_until(site.works)
+    assert not set(site.registered().values()) & set(before.values())
     site.restart_if_advised(output, "Restart the applications")
