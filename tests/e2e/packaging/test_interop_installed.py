@@ -116,6 +116,7 @@ class Venv:
         others = importlib.metadata.distributions(path=[str(packages)])
         owned = {Path(os.path.normpath(file.locate())) for other in others for file in other.files}
         owned |= {parent for path in owned for parent in path.parents}
+        owned |= {self.directory / "share", self.directory / "share/balsad"}  # pip leaves the parents of data files
         return [path for path in self._files() if path not in self.before and path not in owned]
 
 
