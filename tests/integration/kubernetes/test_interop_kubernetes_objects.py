@@ -208,3 +208,31 @@ def test_owned_objects_outlive_an_undo_and_a_merge(cluster: Cluster, tmp_path: P
 
     assert merged.code == 0, merged.out + merged.error
     assert bound_database(kubernetes) == before
+
+
+@pytest.mark.soak
+def test_an_undo_outlasts_the_queue_of_the_garbage_collector(cluster: Cluster) -> None:
+    """It examines 40 missing dependents per second, so it is still busy when they return."""
+    kubernetes, count = cluster.kubernetes, 600
+    kubernetes.kubectl("create", "namespace", "queue")
+    kubernetes.kubectl("create", "configmap", "owner", "-n", "queue")
+    uid = kubernetes.get("configmap", "owner", "-n", "queue")["metadata"]["uid"]
+    owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]
+    secrets = (
+        {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": f"s{number}", "ownerReferences": owners}}
+        for number in range(count)
+    )
+    kubernetes.kubectl("create", "-n", "queue", "--validate=false", "-f", "-", text="".join(map(json.dumps, secrets)))
+
+    def revisions():
+        items = kubernetes.get("secrets", "-n", "queue")["items"]
+        return [int(item["metadata"]["resourceVersion"]) for item in items]
+
+    before, revision = cluster.content("queue"), max(revisions())
+    kubernetes.kubectl("delete", "configmap", "owner", "-n", "queue")
+    kubernetes.kubectl("delete", "--raw", "/api/v1/namespaces/queue/secrets")
+
+    cluster.k8s("undo", "namespace", "queue", f"--at={revision}", "--yes")
+
+    assert cluster.content("queue") == before
+    assert max(revisions()) - min(revisions()) > count + 100, "the garbage collector has deleted nothing"

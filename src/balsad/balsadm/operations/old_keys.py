@@ -19,7 +19,7 @@ from __future__ import annotations
 import codecs
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -45,7 +45,7 @@ from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
 from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader
 from balsad.balsadm.output.progress import stage
 from balsad.balsadm.output.terminal import visible
-from balsad.client import Client
+from balsad.client import Client, put_request
 
 _PAGE_KEYS: Final = 4 * TXN_OPS
 _PAGE_BYTES: Final = 4 * TXN_BYTES
@@ -330,7 +330,29 @@ class OldKeys:
         writer.advance = int
 
         await selection.after_writing()
-        await object_writer.verify()
+        if collected := await object_writer.verify():
+            await self._write_again(collected)
+            await object_writer.verify()
+
+    async def _write_again(self, keys: Sequence[bytes]) -> None:
+        """Restore the objects that the garbage collector has deleted again. They get a plan of their own."""
+        selection = self._selection
+        pages = [keys[start : start + _PAGE_KEYS] for start in range(0, len(keys), _PAGE_KEYS)]
+        await selection.before_writing()
+        planner = ObjectPlanner(self._client, selection.old, self.objects.layout)
+        for page in pages:
+            planner.add(await self._load_as_missing(page))
+        await ObjectWriter(self._writer, await planner.plan()).write(self._load_as_missing)
+        for page in pages:
+            await selection.after_page(self._writer, page)
+        await selection.after_writing()
+
+    async def _load_as_missing(self, keys: Sequence[bytes]) -> list[KeyWrite]:
+        """Return steps for objects that were written and are gone. `_load` would respect that deletion."""
+        if self._held_steps:
+            return [replace(self._held_steps[key], guard=0) for key in keys]
+        kvs = await self._selection.old.load(keys)
+        return [KeyWrite(key, 0, put_request(key, kv.value)) for key, kv in kvs.items()]
 
     async def _write_plain(self, keys: Sequence[bytes]) -> None:
         steps = await self._load(keys)

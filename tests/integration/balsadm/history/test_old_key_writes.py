@@ -188,6 +188,40 @@ def test_objects_that_go_again_are_named_unless_controllers_replace_them(site, m
     assert (output["code"], named(output, "object-vanished")) == (1, {CLAIM, SECRET})
 
 
+def delete_while_waiting(site, monkeypatch, keys):
+    """Delete one of the keys in each of the waits that follow the writes."""
+    pending = list(keys)
+
+    async def wait(_, seconds):
+        if seconds == object_writer._REACTION_S and pending:
+            site.delete(pending.pop(0))
+
+    monkeypatch.setattr(ObjectWriter, "_wait_for_controllers", wait)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_dependents_that_the_garbage_collector_had_queued_are_restored_again(site, monkeypatch, command):
+    site.lose(APPLICATION.items())
+    delete_while_waiting(site, monkeypatch, [SECRET, SET, CLAIM])
+
+    output = site.run(command)
+
+    assert (output["code"], named(output, "object-vanished")) == (0, set())
+    assert site.values() == {key: value for key, value in APPLICATION.items() if (command, key) != ("undo", VOLUME)}
+    assert all(CLAIM in state or "ownerReferences" not in state.get(SET, "") for state in site.states())
+    assert not site.member.call(lambda client: client.lease.list()).leases
+
+
+def test_a_deletion_that_includes_an_owner_is_named_in_full_and_stays(site, monkeypatch):
+    site.lose(APPLICATION.items())
+    delete_while_waiting(site, monkeypatch, [SECRET, REDIS, SET])
+
+    output = site.run("undo")
+
+    assert (output["code"], named(output, "object-vanished")) == (1, {SECRET, REDIS, SET})
+    assert site.values().keys() == {CLAIM, POD}
+
+
 @pytest.mark.parametrize("site", ["--quota-backend-bytes=500000"], indirect=True)
 def test_a_plan_that_exceeds_the_quota_is_refused(site):
     site.lose((f"{SECRET}{number}", "x" * 100_000) for number in range(6))

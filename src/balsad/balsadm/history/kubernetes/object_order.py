@@ -57,6 +57,11 @@ class PlannedObject:
     has_owner: bool = False
     """Whether its value has owner references."""
 
+    @property
+    def may_have_owner(self) -> bool:
+        """Whether it has an owner, or is encrypted and of a kind that often has one."""
+        return self.has_owner or not (self.is_readable or self.directory in (NAMESPACES, DEFINITIONS, VOLUMES))
+
 
 class Stage(IntEnum):
     """The order of the writes. An encrypted value hides its owners, so it follows the kinds that usually own it."""

@@ -114,20 +114,37 @@ class ObjectWriter:
         await finish_all(self._client, map(self._write_family, writes))
         await sleep(loop, max(0.0, due - loop.time()))
 
-    async def verify(self) -> None:
+    async def verify(self) -> list[bytes]:
         """Read the objects again, except those that controllers replace or that were already terminating.
 
-        An object that is gone, is terminating, or has another UID by now is added to `outcome.vanished`.
+        `outcome.vanished` gets those that are gone, are terminating, or have another UID by now. The garbage collector
+        deletes only about 20 objects per second, so this is repeated until nothing more has vanished.
+
+        Returns the *collected* ones, which may be written again: those that are gone, if only dependents have vanished.
+        After the deletion of an owner, the garbage collector queues its dependents, and ignores its return.
         """
         written = self._outcome.written.intersection(self._objects) - self._terminating
-        # `_pages` takes families, so each key becomes a family of one.
-        expected = [[key] for key in sorted(written) if not self._layout.is_maintained(key)]
-        if expected:
+        expected = [key for key in sorted(written) if not self._layout.is_maintained(key)]
+        seen: set[tuple[bytes, bool]] = set()
+        while expected:
             await self._wait_for_controllers(_REACTION_S)
-        for page in self._pages(expected):
+            vanished = await self._find_vanished(expected)
+            self._outcome.vanished = list(vanished)
+            if seen.issuperset(vanished.items()):
+                are_dependents = all(self._objects[key].may_have_owner for key in vanished)
+                return [key for key, is_gone in vanished.items() if is_gone and are_dependents]
+            seen.update(vanished.items())
+            self._writer.raise_if_stopping()
+        return []
+
+    async def _find_vanished(self, expected: Sequence[bytes]) -> dict[bytes, bool]:
+        """Map each of these objects that has vanished to whether its key is gone."""
+        vanished: dict[bytes, bool] = {}
+        for page in self._pages([[key] for key in expected]):  # each key is a family of one
             keys = [key for (key,) in page]
             kvs = await self._read(keys)
-            self._outcome.vanished += [key for key in keys if key not in kvs or not self._is_restored(kvs[key])]
+            vanished |= {key: key not in kvs for key in keys if key not in kvs or not self._is_restored(kvs[key])}
+        return vanished
 
     def _is_restored(self, kv: KeyValue) -> bool:
         """Whether the cluster's object is the planned one and is not being deleted. An unreadable one counts."""
