@@ -14,7 +14,7 @@ from balsad.balsadm.history.changes import PART_KEYS, Difference, differences
 from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.kubernetes.object_layout import EVENTS, STATEFULSETS, ObjectLayout
 from balsad.balsadm.history.kubernetes.object_plan import ClaimIndex
-from balsad.balsadm.history.kubernetes.objects import below
+from balsad.balsadm.history.kubernetes.objects import below, is_being_deleted
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.state import State
 from balsad.balsadm.history.writing.verified_state import VerifiedState
@@ -39,6 +39,7 @@ class Undo(PagedSelection):
         """The objects that stay as they are. Events are not among them: controllers keep counting those up."""
         self._client = client
         self._keys = sorted(keys)
+        self._planned: set[bytes] = set()
 
     async def differences(self) -> AsyncIterator[Difference]:
         """Yield the candidates that must return. Those that differ in another way are added to `existing`."""
@@ -46,6 +47,7 @@ class Undo(PagedSelection):
         for start in range(0, len(self._keys), PART_KEYS):
             async for change in await self._compare(self._keys[start : start + PART_KEYS]):
                 if _is_deletion(change):
+                    self._planned.add(change.key)
                     yield change
                 elif change.old is not None and self.layout.directory(change.key) != EVENTS:
                     self.existing.append(change.key)
@@ -58,6 +60,19 @@ class Undo(PagedSelection):
         async for change in await self._compare(keys):
             if _is_deletion(change):
                 yield change
+
+    async def deleted_since_plan(self) -> list[bytes]:
+        """The candidates that the plan found intact, and that a deletion has reached since.
+
+        Left out are those that controllers replace, and those that were terminating in the old state.
+        """
+        keys = [key for key in self._keys if key not in self._planned and not self.layout.is_maintained(key)]
+        return [
+            change.key
+            for start in range(0, len(keys), PART_KEYS)
+            async for change in self.read_again(keys[start : start + PART_KEYS])
+            if change.old and not is_being_deleted(change.old.value)
+        ]
 
     async def before_writing(self) -> None:
         await self._index()

@@ -570,3 +570,19 @@ def test_the_quota_is_checked_again_after_the_confirmation(site, monkeypatch):
     monkeypatch.setattr(Context, "confirm", fill)
 
     assert (site.run("merge")["code"], site.values()) == (3, {})
+
+
+def test_an_undo_names_what_the_deletion_has_taken_since_the_plan(site, monkeypatch):
+    namespace = "/registry/namespaces/shop"
+    before = {namespace: stored("Namespace"), SECRET: ENCRYPTED, POD: stored("Pod")}
+    for key, value in before.items():
+        site.member.put(key, value)
+    site.member.put(namespace, stored("Namespace").replace('"uid"', '"deletionTimestamp": "now", "uid"'))
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Context, "confirm", lambda *_: [site.delete(key) for key in (POD, SECRET, namespace)])
+        output = site.run("k8s undo namespace shop")
+
+    (finding,) = [finding for finding in output["findings"] if finding["id"] == "deletion-continued"]
+    assert (output["code"], finding["facts"]["count"]) == (4, 1)
+    assert (site.run(finding["remedy"])["code"], site.values()) == (0, before)

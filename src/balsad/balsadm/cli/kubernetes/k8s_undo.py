@@ -32,6 +32,7 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
 )
+from balsad.balsadm.history.comparing.key_groups import name_keys
 from balsad.balsadm.history.kubernetes.object_layout import ObjectLayout
 from balsad.balsadm.history.kubernetes.objects import (
     VERSIONS_SEARCHED,
@@ -123,3 +124,7 @@ def _restore_objects(
         needs(prefix, writes=True),
     ):
         context.session.call(plan.write())
+    if deleted := context.session.call(selection.deleted_since_plan()):
+        with output.findings_as("result"):
+            output.find("deletion-continued", remedy=context.repeated(), count=len(deleted), keys=name_keys(deleted))
+        output.code = PARTLY

@@ -61,6 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.owns-claim": "{about} stays as it is, because Kubernetes would delete {claim} with it.",
     "finding.closed-values": "{count} objects are encrypted or in an unsupported encoding, so their finalizers cannot be read. They are deleted only without --finalizers-only.",
     "finding.there-again": "{about} has since been changed or recreated, and was skipped.",
+    "finding.deletion-continued": "Since the plan, {count} more {count:object has|objects have} been deleted: {keys}. ¶Restore {count:it|them} when the deletion has ended:",
     "finding.made-meanwhile": "{about} was created during the deletion. Run the command again to delete it.",
     "finding.goes-again": "{count} objects were already terminating at that time. Kubernetes will delete them again.",
     "finding.volumes-unchecked": "Claims and volumes whose binding could not be checked, because an object is encrypted or unreadable: {count}. ¶Check afterwards that they are Bound:",

@@ -61,6 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.owns-claim": "{about} 保持不变，否则 Kubernetes 会连同删除 {claim}。",
     "finding.closed-values": "{count} 个对象已加密或使用不支持的编码，无法读取其 finalizer。只有不带 --finalizers-only 时才会删除它们。",
     "finding.there-again": "{about} 之后被修改或重建过，已跳过。",
+    "finding.deletion-continued": "制定计划之后，又有 {count} 个对象被删除：{keys}。¶请在删除结束后恢复：",
     "finding.made-meanwhile": "{about} 是在删除期间创建的。重新运行命令即可删除它。",
     "finding.goes-again": "{count} 个对象当时已在删除中，Kubernetes 会再次删除它们。",
     "finding.volumes-unchecked": "因对象已加密或不可读而无法检查绑定关系的 PVC 和卷：{count} 个。¶请随后确认它们处于 Bound 状态：",
