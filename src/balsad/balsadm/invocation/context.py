@@ -225,9 +225,9 @@ class Context:
         """The names of the given flags, without --yes and those that all commands have."""
         return sorted(self.requested.keys() - {*self.command.root.persistent_flags.flags, "yes"})
 
-    def repeated(self, *arguments: str) -> NextCommand:
-        """This command with its `own_flags`, and with more arguments."""
-        flags = [word for name in self.own_flags for word in self.as_typed(name)]
+    def repeated(self, *arguments: str, without: str = "") -> NextCommand:
+        """This command with its `own_flags` other than `without`, and with more arguments."""
+        flags = [word for name in self.own_flags if name != without for word in self.as_typed(name)]
         if any(argument.startswith("-") for argument in self.args):
             return balsadm(self.name, *flags, *arguments, "--", *self.args)
         return balsadm(self.name, *self.args, *flags, *arguments)

@@ -68,10 +68,10 @@ class DelegatedContext(_StepContext):
         is_from_survivors = isinstance(action, RecoverQuorum) and bool(action.gone)
         self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
 
-    def repeated(self, *arguments: str) -> NextCommand:
+    def repeated(self, *arguments: str, without: str = "") -> NextCommand:
         """An action whose values no flags can express is repeated by its own line, and not by its subcommand."""
         has_subcommand = " ".join(self.line.words).startswith(self.name)
-        return super().repeated(*arguments) if has_subcommand else self.line.with_arguments(*arguments)
+        return super().repeated(*arguments, without=without) if has_subcommand else self.line.with_arguments(*arguments)
 
 
 class ChosenContext(_StepContext):

@@ -5,6 +5,7 @@ from a `VerifiedState`, and show the values that this object has:
 
     plan    leases, Patroni    the rules for every way back in time          history/writing/lease_check.py
             owners and claims  no object that Kubernetes would delete        history/kubernetes/object_plan.py
+            dependents         no owner while they await their deletion      history/kubernetes/doomed_objects.py
             volumes            a warning about claims that will be Lost      k8s_restore_checks.py
             quota              no writes that would raise NOSPACE            write_quota.py
     write   the quota again, since the plan may have waited for an answer
@@ -24,9 +25,11 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.paging import common_start
 from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.comparing.key_groups import name_keys
+from balsad.balsadm.history.kubernetes.doomed_objects import find_doomed
 from balsad.balsadm.history.kubernetes.object_layout import VOLUMES, ObjectLayout
 from balsad.balsadm.history.kubernetes.object_order import write_order
 from balsad.balsadm.history.kubernetes.object_plan import ObjectPlan, ObjectPlanner, find_layout
@@ -176,7 +179,7 @@ class OldKeys:
     async def plan(
         cls, client: Client, selection: Selection, options: WriteOptions, read_quota: QuotaReader
     ) -> OldKeys:
-        """Read and check everything. It refuses if the keys do not fit."""
+        """Read and check everything. It refuses if the keys do not fit, or if Kubernetes is still deleting."""
         quota = QuotaCheck(client, read_quota, needs_history=isinstance(selection.old, LiveState))
         keys = cls(client, selection, options, quota)
         await keys._plan()
@@ -197,6 +200,9 @@ class OldKeys:
             planner.add(page)
             checks.add(page)
         self.objects = await planner.plan()
+        if doomed := await find_doomed(client, self.objects):
+            facts = {"count": len(doomed), "keys": name_keys(doomed), "revision": str(selection.old.revision)}
+            raise Problem("deletion-pending", code=REFUSED, **facts)
         for key in (*self.objects.stranded, *self.objects.claim_owners):
             self._held_steps.pop(key, None)
             self._sizes.pop(key, None)

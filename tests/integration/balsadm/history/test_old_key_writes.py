@@ -3,11 +3,12 @@
 import json
 import shlex
 import signal
+from datetime import UTC, datetime, timedelta
 from itertools import count
 
 import pytest
 
-from balsad.balsadm.history.kubernetes import object_writer
+from balsad.balsadm.history.kubernetes import doomed_objects, object_writer
 from balsad.balsadm.history.kubernetes.object_writer import ObjectWriter
 from balsad.balsadm.history.writing import deletion_log, key_writer
 from balsad.balsadm.invocation.context import Context
@@ -586,3 +587,40 @@ def test_an_undo_names_what_the_deletion_has_taken_since_the_plan(site, monkeypa
     (finding,) = [finding for finding in output["findings"] if finding["id"] == "deletion-continued"]
     assert (output["code"], finding["facts"]["count"]) == (4, 1)
     assert (site.run(finding["remedy"])["code"], site.values()) == (0, before)
+
+
+def renew_controller_lease(site, age_s=0):
+    renewed = (datetime.now(UTC) - timedelta(seconds=age_s)).isoformat()
+    return site.member.put("/registry/leases/kube-system/kube-controller-manager", stored("Lease", renewTime=renewed))
+
+
+@pytest.mark.parametrize(
+    "command", ["k8s undo statefulset db -n shop --at", "k8s undo namespace shop --at", f"rollback {SET} --to"]
+)
+def test_an_owner_returns_only_once_no_garbage_collector_would_delete_its_dependents(site, monkeypatch, command):
+    async def renew(*_):
+        renew_controller_lease(site)
+
+    for key, value in {"/registry/namespaces/shop": stored("Namespace"), **APPLICATION}.items():
+        site.member.put(key, value)
+    revision = renew_controller_lease(site)
+    site.delete(SET)
+
+    with monkeypatch.context() as running:
+        running.setattr(doomed_objects, "sleep", renew)
+        output = site.run(f"{command} {revision}")
+    assert (output["code"], SET in site.values(), CLAIM in str(output)) == (3, False, True)
+
+    monkeypatch.setattr(doomed_objects, "_RENEWAL_S", 0.1)  # the operator has stopped it
+    assert (site.run(f"{command} {revision}")["code"], SET in site.values()) == (0, True)
+
+
+def test_advice_names_the_revision_of_a_duration(site):
+    site.member.put(SECRET, stored("Secret"))
+    revision = renew_controller_lease(site, 3600)
+    renew_controller_lease(site)
+    site.member.put(SECRET, stored("Secret", uid="new"))
+
+    (advice,) = site.run("k8s undo secret password -n shop --at 30m")["result"]["commands"]
+
+    assert advice.endswith(f"--to {revision}")

@@ -8,7 +8,7 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import SourceArguments, rollback_report
-from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_at
+from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_of_state
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
 from balsad.balsadm.history.kubernetes.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.live import TXN_OPS, LiveState
@@ -51,7 +51,7 @@ def rollback(context: Context) -> None:
             check_is_key(context, name, old, session.call(LiveState.at(session.client, name)))
             selection.is_termination_explained = _advise_earlier_version(context, name, old)
         context.output.report(*selection.hints)
-        put_back(context, selection, source_at(context, when), txn_ops)
+        put_back(context, selection, source_of_state(context, when, old), txn_ops)
 
 
 def _advise_earlier_version(context: Context, name: bytes, old: State) -> bool:

@@ -23,7 +23,8 @@ from balsad.balsadm.cli.names import shown
 from balsad.balsadm.cluster.cluster_client import connect, read_quota_bytes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.comparing.key_groups import name_keys
-from balsad.balsadm.history.live import TXN_OPS
+from balsad.balsadm.history.live import TXN_OPS, LiveState
+from balsad.balsadm.history.state import State
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.elections import open_elections
 from balsad.balsadm.operations.old_keys import OldKeys, Selection, WriteOptions, stranded_findings
@@ -31,15 +32,20 @@ from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.texts import Note
 
 
-def source_at(context: Context, point: str, *restore_args: str) -> SourceArguments:
+def _source_at(context: Context, point: str, *restore_args: str) -> SourceArguments:
     """How to select `point` in another command, with the backup flags that this command was given."""
     return SourceArguments(point, restore_args, context.given("timeline", "target", "target-option", "identity"))
+
+
+def source_of_state(context: Context, point: str, old: State) -> SourceArguments:
+    """How to select `old`, which `point` has given. A point such as `25s` would mean a later revision by then."""
+    return _source_at(context, str(old.revision) if isinstance(old, LiveState) else point)
 
 
 def source_of_restore(context: Context) -> SourceArguments:
     """The source that the command line of `restore` selects."""
     at = context.given("at")
-    return source_at(context, context.args[0] if context.args and not at else "", *context.args, *at)
+    return _source_at(context, context.args[0] if context.args and not at else "", *context.args, *at)
 
 
 def plan_old_keys(context: Context, selection: Selection, txn_ops: int = TXN_OPS) -> OldKeys:

@@ -20,7 +20,7 @@ from balsad.balsadm.cli.keys.writing import (
     show_checks,
     show_with_commands,
     showing_result,
-    source_at,
+    source_of_state,
 )
 from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
@@ -68,7 +68,7 @@ def undo(context: Context) -> None:
         layout, keys = ObjectLayout((root_of(context),)), [obj.key for obj in chosen.all]
         with suppress(NotPermitted):  # the plan then says that it could not check the object
             keys += context.session.call(missing_claims(context.session.client, old, layout, chosen.about.key))
-        source = source_at(context, when)
+        source = source_of_state(context, when, old)
         if chosen.parent_kind is ParentKind.DEFINITION:
             with suppress(NotPermitted):
                 owned = context.session.call(missing_dependents(context.session.client, old, layout, keys))
@@ -125,6 +125,7 @@ def _restore_objects(
     ):
         context.session.call(plan.write())
     if deleted := context.session.call(selection.deleted_since_plan()):
+        again = context.repeated(*([f"--at={source.point}"] if source.point else []), without="at")
         with output.findings_as("result"):
-            output.find("deletion-continued", remedy=context.repeated(), count=len(deleted), keys=name_keys(deleted))
+            output.find("deletion-continued", remedy=again, count=len(deleted), keys=name_keys(deleted))
         output.code = PARTLY

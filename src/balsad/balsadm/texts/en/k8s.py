@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.volume-contents": "Only the objects of claims and volumes are restored. The files on a volume are not in etcd, and do not come back if its storage was deleted.",
     "finding.volume-unclaimed": "The volume {about} is left out: without its claim {claim}, Kubernetes could erase its storage. Restore the claim first.",
     "finding.claim-lost": "The claim {about} will be Lost, and its pods will not start: its volume {volume} was deleted or belongs to another claim. If the storage of a deleted volume still exists, restore the volume afterwards with `balsadm k8s undo pv NAME --at TIME`. Otherwise create the claim again.",
+    "problem.deletion-pending": "Kubernetes has yet to delete {count} {count:dependent|dependents} of the missing objects, and would do so even after those are back: {keys}. Nothing was changed. To save {count:it|them}, stop kube-controller-manager on every control plane now, repeat the command, and start it again. Otherwise repeat the command when {count:it is|they are} gone. If you gave a duration, give revision {revision} instead.",
     "problem.undo-when": "--at is required, except for a namespace whose deletion is still in etcd's history or in a continuous backup. ¶Name a point before the deletion, which can also be a duration such as 2h, a revision, a time or backup:latest: {command}",
     "k8s.undo-point": "The deletion of {name} began after revision {revision}.",
     "problem.k8s-empty": "KIND and NAME must not be empty. Nothing was changed.",

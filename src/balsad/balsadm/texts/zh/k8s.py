@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.volume-contents": "只会恢复 PVC 和卷的对象。卷中的文件不在 etcd 中，存储一旦被删除就无法找回。",
     "finding.volume-unclaimed": "不恢复卷 {about}：缺少其 PVC {claim} 时，Kubernetes 可能清除其存储。请先恢复 PVC。",
     "finding.claim-lost": "PVC {about} 将处于 Lost 状态，其 Pod 无法启动：它的卷 {volume} 已被删除或属于其他 PVC。如果被删除的卷的存储仍然存在，请随后用 `balsadm k8s undo pv NAME --at TIME` 恢复该卷；否则请重新创建 PVC。",
+    "problem.deletion-pending": "缺失对象还有 {count} 个附属对象等待 Kubernetes 删除，即使属主已恢复，删除也会继续：{keys}。未做任何更改。要保住它们，请立即在每个控制平面上停止 kube-controller-manager，重新运行该命令，然后再启动它。否则请等它们删除完毕后重新运行。如果之前指定的是时长，请改用修订版本 {revision}。",
     "problem.undo-when": "必须指定 --at，除非对象是命名空间，且其删除仍在 etcd 的历史或持续备份中。¶请指定删除之前的时刻（也可以是 2h 这样的时长、修订版本、时间或 backup:latest）：{command}",
     "k8s.undo-point": "对 {name} 的删除开始于修订版本 {revision} 之后。",
     "problem.k8s-empty": "KIND 和 NAME 不能为空。未做任何更改。",
